@@ -3,23 +3,32 @@
 //! The order is that of `kms_core::recovery::restore::Source::batches`. The Region decides about each key, so [`apply`] continues
 //! wherever an interrupted one has stopped.
 
+mod clusters;
 mod findings;
 mod folder;
 mod founding;
 mod sending;
 
+pub use clusters::{Choice, FoundCluster, clusters_in};
 pub use findings::{Findings, Names};
 pub use folder::{FolderFacts, folder_status, stop_waiting};
 pub use founding::{found_again, unfounded};
 
 use crate::{Client, ClientError, Result};
 use kms_backup::{Backup, Folder};
+use kms_core::control::ShortKeyId;
 use kms_core::recovery::restore::{Answer, Preference};
+use kms_core::verdict::Finding;
 use kms_crypto::{BackupIdentity, Entropy};
 use kms_proto::cluster::v1::BackupFolderStatus;
 use kms_types::{KeyId, RegionName, Timestamp};
 use sending::{Agreement, Sending};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+/// Longest time that a Region needs to notice that a restore has completed it, and the pause between two questions.
+const NOTICE_TIME: Duration = Duration::from_secs(4);
+const NOTICE_PAUSE: Duration = Duration::from_millis(100);
 
 /// What to restore from.
 #[derive(Debug)]
@@ -35,6 +44,10 @@ pub enum Input {
 pub struct Options {
     /// The whole cluster was lost and created again, so another cluster has signed the backup.
     pub new_cluster: bool,
+    /// The lost cluster, by one of its signing keys. Needed if a folder has several.
+    pub source_cluster: Option<ShortKeyId>,
+    /// The backup is merged although the cluster was restored from another lost one.
+    pub second_cluster: bool,
     /// Only single-Region keys return, without aliases and grants.
     pub keys_only: bool,
     /// Keys that return although they, or their imported material, count as destroyed.
@@ -58,6 +71,10 @@ pub struct Plan {
     pub folder: Option<FolderFacts>,
     /// The options with which it was made.
     pub options: Options,
+    /// The Regions of the lost cluster; empty unless its whole state is restored.
+    pub lost_regions: BTreeSet<RegionName>,
+    /// Those of them that the new cluster does not have.
+    pub absent_regions: BTreeSet<RegionName>,
     /// Newest first.
     sources: Vec<Source>,
 }
@@ -78,10 +95,16 @@ struct Source {
 /// Fails when the backup is of another Region or cluster, or the Region has no majority.
 pub async fn plan(client: &Client, region: &RegionName, input: Input, options: Options) -> Result<Plan> {
     let (mut sources, mut folder) = match input {
-        Input::File(backup) => (
-            vec![Source { backup: *backup, is_foreign: options.new_cluster, is_current: false, is_folder: false }],
-            None,
-        ),
+        Input::File(backup) => {
+            let cluster = backup.signed.header.cluster(&backup.signed.end.signing_key_id);
+            if let Some(named) = options.source_cluster.filter(|named| !cluster.0.contains(named)) {
+                return Err(ClientError::failed(format!("this is not a backup of the cluster {named}")));
+            }
+            (
+                vec![Source { backup: *backup, is_foreign: options.new_cluster, is_current: false, is_folder: false }],
+                None,
+            )
+        }
         Input::Folder(folder, status) => {
             let (sources, facts) = folder::sources(client, region, *folder, &status, &options).await?;
             (sources, Some(facts))
@@ -115,7 +138,10 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
         folder.check(region, &sources, &findings)?;
     }
     let written_at = sources.iter().map(|it| it.backup.signed.header.origin.taken_at).max().unwrap_or_default();
-    Ok(Plan { region: region.clone(), written_at, findings, folder, options, sources })
+    let newest_lost = sources.iter().find(|source| source.is_foreign && !options.keys_only);
+    let lost_regions = newest_lost.map(|source| clusters::regions_of(&source.backup)).unwrap_or_default();
+    let absent_regions = lost_regions.iter().filter(|lost| client.regions().all(|own| own != *lost)).cloned().collect();
+    Ok(Plan { region: region.clone(), written_at, findings, folder, options, lost_regions, absent_regions, sources })
 }
 
 /// Carries out a plan, and returns what has changed. `identity` opens the secrets of access keys.
@@ -126,6 +152,12 @@ pub async fn apply(client: &Client, plan: &Plan, identity: &BackupIdentity, entr
     let (region, options, mut report) = (&plan.region, &plan.options, Findings::default());
     let key = sending::sealing_key(client, region).await?;
     let agreed = Some(Agreement { plan: &plan.findings, key: &key, identity, entropy });
+    let newest_lost = plan.sources.iter().find(|source| source.is_foreign && !options.keys_only);
+    let lost_cluster = newest_lost.map(|source| Sending { client, region, source, options, agreed });
+
+    if let Some(lost_cluster) = &lost_cluster {
+        lost_cluster.record(&plan.lost_regions, false).await?;
+    }
     for source in &plan.sources {
         Sending { client, region, source, options, agreed }.send(&mut report).await?;
     }
@@ -135,9 +167,30 @@ pub async fn apply(client: &Client, plan: &Plan, identity: &BackupIdentity, entr
             .insert(key_id.clone(), "it lacks later changes from the folder: repeat the restore".to_owned());
     }
     report.complete_from(&plan.findings);
-    let is_complete = report.obstacles.is_empty() && !options.keys_only;
-    if let Some(facts) = plan.folder.as_ref().filter(|it| it.has_own_folder && is_complete) {
-        folder::confirm(client, region, &plan.sources, facts).await?;
+    if !report.obstacles.is_empty() || options.keys_only {
+        return Ok(report);
     }
+
+    let lacks_files = |facts: &FolderFacts| facts.is_partial || !facts.damage.is_empty() || !facts.locked.is_empty();
+    if let Some(lost_cluster) = lost_cluster.filter(|_| !plan.folder.as_ref().is_some_and(lacks_files)) {
+        lost_cluster.record(&plan.lost_regions, true).await?;
+    }
+    folder::confirm(client, region, &plan.sources, plan.folder.as_ref()).await?;
     Ok(report)
+}
+
+/// Returns what a Region still lacks after a restore, as its finding `incomplete`; `None` if it is complete.
+///
+/// # Errors
+/// Fails when the Region cannot be reached.
+pub async fn remaining_lack(client: &Client, region: &RegionName) -> Result<Option<crate::status::Finding>> {
+    let deadline = Instant::now() + NOTICE_TIME;
+    loop {
+        let findings = client.status_of(region).await?.verdict();
+        let lack = findings.into_iter().find(|finding| finding.name == Finding::INCOMPLETE);
+        if lack.is_none() || Instant::now() >= deadline {
+            return Ok(lack);
+        }
+        tokio::time::sleep(NOTICE_PAUSE).await;
+    }
 }

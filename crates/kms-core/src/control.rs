@@ -3,6 +3,7 @@
 mod apply;
 mod audit_break;
 mod checkpoint;
+mod cluster_restore;
 mod command;
 mod destroyed;
 mod fingerprints;
@@ -23,6 +24,7 @@ mod state;
 
 pub use audit_break::{AUDIT_BREAKS_MAX, AuditBreak, AuditBreakReason, AuditHead, DeclareAuditBreak};
 pub use checkpoint::{AuditCheckpoint, AuditSignature, CHECKPOINTS_MAX, CountersignCheckpoint};
+pub use cluster_restore::{CLUSTER_KEYS_MAX, ClusterKeys, ClusterRestore, ShortKeyId};
 pub use command::{
     ActivateMaterial, AddReplica, ControlBody, ControlCommand, CreateKeySet, InitialProperties, KEYS_PER_COMMAND_MAX,
     MovePrimaries, OfferImportedMaterial, ProposalId, PutResidencyRules, RegisterRegion, ReportImport, SetRotation,

@@ -79,6 +79,7 @@ pub fn findings(condition: &Condition) -> Vec<Finding> {
         of_certificates,
         folder::findings,
         of_files,
+        of_mirror,
     ]
     .iter()
     .flat_map(|part| part(condition))
@@ -253,6 +254,19 @@ fn of_certificates(condition: &Condition) -> Vec<Finding> {
         Finding::new("certificate-expired", Impact::Unhealthy, cause, step)
     };
     condition.expired_certificates.iter().map(finding).collect()
+}
+
+fn of_mirror(condition: &Condition) -> Vec<Finding> {
+    if !condition.lacks_mirror {
+        return Vec::new();
+    }
+    let cause = format!(
+        "The cluster has an audit mirror, but none has fetched the log of the present node of {}. A lost disk would take \
+         that log.",
+        condition.region
+    );
+    let step = "Check the log of `meridian audit mirror`, and that it reaches this node's gRPC port.";
+    vec![Finding::new("not-mirrored", Impact::Unhealthy, cause, step)]
 }
 
 fn of_files(it: &Condition) -> Vec<Finding> {

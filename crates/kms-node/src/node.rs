@@ -38,6 +38,7 @@ use backups::backup_folder::BackupFolder;
 use backups::backup_folder::following::RecordedLog;
 use backups::history::BackupHistory;
 use backups::positions::Reached;
+use backups::reporter::Reporter;
 pub use check::{Checked, check};
 use configured_files::ConfiguredFiles;
 pub use export::export;
@@ -74,7 +75,7 @@ use reload::Reload;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use storage::regional_writer::RegionalWriter;
+use storage::regional_writer::{ChangeRecord, RegionalWriter};
 use storage::unstamped_store;
 use system::{SystemClock, SystemEntropy};
 use tokio::net::TcpListener;
@@ -192,7 +193,7 @@ async fn serve(
     // While records can still be written: this fault may be why the node ends.
     handles.store_trouble.record(&handles.audit).await;
     tracing::info!(region = %config.region, "node stops");
-    Running { folder: handles.backups.folder.clone(), api, background: tasks, grpc }
+    Running { reporter: Arc::clone(&handles.backups.reporter), api, background: tasks, grpc }
         .stop(&handles.control, &handles.requests.stopping, &config.limits, outcome.is_err())
         .await;
     handshakes.stop().await;
@@ -297,9 +298,11 @@ async fn build(
     let recipient = backup_recipient.clone().filter(|_| role == RegionRole::Full);
     let reached = Arc::new(Reached::open(&store)?);
     let backup_folder = BackupFolder::configured(config, recipient, (&reached, &published), clock.now())?;
+    let reporter = Arc::new(Reporter::new(&reached, backup_folder.clone(), &published));
+    let record = backup_folder.clone().map_or_else(|| ChangeRecord::Count(Arc::clone(&reached)), ChangeRecord::Folder);
     let system = SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) };
     let RegionalParts { regional, keyring, keks } =
-        start_regional(config, region_keys, system, &published, &pending, backup_folder.clone(), failed)?;
+        start_regional(config, region_keys, system, &published, &pending, record, failed)?;
     let registration = Registration::new(config.region.clone(), role, &signer, &keyring);
     let lease = Arc::new(kms_service::Lease::new(config.identity_lease, Arc::clone(&clock)));
     let identity =
@@ -320,8 +323,7 @@ async fn build(
         folder: backup_folder.clone(),
         tls: Arc::clone(&tls),
     };
-    let local =
-        local_replicas::LocalReplicas::new(config, &published, &missing, &keyring, &clock, backup_folder.clone());
+    let local = local_replicas::LocalReplicas::new(config, &published, &missing, &keyring, &clock, &reporter);
     let fence = Arc::clone(&local.fence);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));
@@ -350,7 +352,7 @@ async fn build(
     let made = BackupHistory::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?;
     let handles = Handles {
         settling: settling::Settling::new(!registration.is_done(&control)),
-        backups: Backups { made: Arc::new(made), reached, folder: backup_folder },
+        backups: Backups { made: Arc::new(made), reached, reporter, folder: backup_folder },
         hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
         member: Membership::new(config, registration, &identity, backup_recipient.as_ref(), review),
         identity: Identity { known: identity, lease, issuers },
@@ -479,17 +481,17 @@ fn start_regional(
     system: SystemParts,
     published: &Arc<PublishedState>,
     pending: &Arc<PendingKeys>,
-    backup_folder: Option<Arc<BackupFolder>>,
+    record: ChangeRecord,
     failed: &CancellationToken,
 ) -> anyhow::Result<RegionalParts> {
     let SystemParts { store, clock, entropy } = system;
-    unstamped_store::migrate(config, store.as_ref(), backup_folder.as_ref(), clock.as_ref())?;
+    unstamped_store::migrate(config, store.as_ref(), record.folder(), clock.as_ref())?;
     let regional = RegionalWriter::start(
         Arc::clone(&store),
         Arc::clone(published),
         Arc::clone(&clock),
         Arc::clone(pending),
-        backup_folder,
+        record,
         failed.clone(),
     )?;
     let keyring = Arc::new(Keyring::new(

@@ -4,11 +4,12 @@
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, control_codec, coverage_codec, regional_codec, state::v1 as pb};
-use kms_core::control::{ControlChange, KeySet};
+use kms_core::control::{ClusterKeys, ControlChange, KeySet, ShortKeyId};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::regional::{RegionalChange, Removal, Stamp};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use prost::Message;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const HEADER: Format = Format("backup header");
@@ -54,6 +55,20 @@ pub struct BackupHeader {
     /// The ID of the newest generation that the folder had when the node began this one. Zero if it had none, outside a
     /// folder, and below format level 9.
     pub follows: u64,
+    /// The signing keys of the cluster, which identify it. Empty below format level 10.
+    pub cluster_keys: ClusterKeys,
+    /// The Regions that may hold keys. Empty below format level 10.
+    pub regions: BTreeSet<RegionName>,
+}
+
+impl BackupHeader {
+    /// Returns all known keys of the cluster that has written the file, if `signer` has signed it.
+    #[must_use]
+    pub fn cluster(&self, signer: &[u8; 32]) -> ClusterKeys {
+        let mut keys = self.cluster_keys.clone();
+        keys.0.insert(ShortKeyId::of(signer));
+        keys
+    }
 }
 
 /// A record between the header and the end of a backup file.
@@ -105,6 +120,8 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         lacking: header.lacking.iter().map(|&(id, bytes)| pb::LackingGeneration { id, bytes }).collect(),
         authorities: header.authorities.clone(),
         follows: header.follows,
+        cluster_keys: header.cluster_keys.0.iter().map(|key| key.0).collect(),
+        regions: header.regions.iter().map(ToString::to_string).collect(),
     }
     .encode_to_vec()
 }
@@ -133,6 +150,8 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         lacking: m.lacking.iter().map(|it| (it.id, it.bytes)).collect(),
         authorities: m.authorities,
         follows: m.follows,
+        cluster_keys: ClusterKeys(m.cluster_keys.into_iter().map(ShortKeyId).collect()),
+        regions: m.regions.iter().map(|region| HEADER.region(region)).collect::<Result<_, _>>()?,
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
     Ok(header)

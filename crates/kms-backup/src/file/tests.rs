@@ -33,6 +33,8 @@ pub(crate) fn header(identity: &BackupIdentity) -> BackupHeader {
         lacking: Vec::new(),
         authorities: Vec::new(),
         follows: 0,
+        cluster_keys: Default::default(),
+        regions: Default::default(),
     }
 }
 

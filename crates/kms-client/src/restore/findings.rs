@@ -21,6 +21,8 @@ pub struct Findings {
     pub enabled: Names,
     /// Those of them that get another policy.
     pub other_policy: Names,
+    /// Imported material that is deleted, each as key ID, a slash and material ID.
+    pub deleted_materials: Names,
     /// Keys that were destroyed after the backup.
     pub destroyed: Names,
     /// Multi-Region keys that the Region no longer holds.
@@ -103,6 +105,7 @@ impl Findings {
         self.aliases.extend(key.alias_names);
         self.aliases_left_out.extend(key.aliases_left_out);
         self.grants.extend(key.grant_ids.iter().map(|grant_id| format!("{key_id}/{grant_id}")));
+        self.deleted_materials.extend(key.deleted_material_ids.iter().map(|id| format!("{key_id}/{id}")));
         let marks = [
             (matches!(fate, KeyFate::Returns | KeyFate::Completes), &mut self.to_send),
             (key.replaces, &mut self.replaced),

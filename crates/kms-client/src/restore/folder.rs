@@ -1,8 +1,10 @@
 //! What a restore from a folder does besides: it checks who has signed each file, and reports which ones it has merged.
 
+use super::clusters::{Choice, clusters_in};
 use super::{Findings, Names, Options, Source};
 use crate::{Client, ClientError, Result};
 use kms_backup::{Folder, FolderFile, Signed};
+use kms_core::control::{ClusterKeys, ShortKeyId};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::coverage_codec;
 use kms_types::RegionName;
@@ -22,6 +24,8 @@ pub struct FolderFacts {
     pub generations: Names,
     /// Generations that another cluster has signed. They are skipped.
     pub foreign: Names,
+    /// Generations that are restored although another node has written them beside the Region's own.
+    pub of_second_writer: Names,
     /// Files that are missing or damaged, as sentences.
     pub damage: Vec<String>,
     /// Files that the Region lacks and that are sealed to another recipient, as sentences.
@@ -32,9 +36,9 @@ pub struct FolderFacts {
     pub has_present_store: bool,
     /// Keys whose destruction the folder has too.
     pub destroyed: Names,
-    pub(super) has_own_folder: bool,
     has_merged: bool,
-    is_partial: bool,
+    /// Whether the Region wrote all files while it was waiting for others.
+    pub(super) is_partial: bool,
     /// Whether a key is skipped although nothing shows its destruction.
     has_skipped_key: bool,
 }
@@ -62,7 +66,7 @@ pub async fn folder_status(client: &Client, region: &RegionName) -> Result<pb::B
 /// Lets a Region answer that keys and aliases do not exist, although it lacks changes from its folder.
 ///
 /// # Errors
-/// Fails when the Region cannot be reached, or has no folder.
+/// Fails when the Region cannot be reached.
 pub async fn stop_waiting(client: &Client, region: &RegionName) -> Result<()> {
     let (mut service, request) =
         (client.backup_folder(region)?, pb::ConfirmRestoreRequest { ends_wait: true, ..Default::default() });
@@ -78,10 +82,8 @@ pub(super) async fn sources(
     status: &pb::BackupFolderStatus,
     options: &Options,
 ) -> Result<(Vec<Source>, FolderFacts)> {
-    let is_partial = folder.is_partial();
-    let Folder { backups, signatures, damage, locked, torn } = folder;
     let mut is_own = Vec::new();
-    for files in signatures.chunks(ITEMS_PER_CALL) {
+    for files in folder.signatures.chunks(ITEMS_PER_CALL) {
         let signatures = files.iter().map(|(_, signed)| pb::FileSignature {
             digest: signed.digest.to_vec(),
             signing_key_id: signed.end.signing_key_id.to_vec(),
@@ -89,7 +91,7 @@ pub(super) async fn sources(
         });
         is_own.extend(describe(client, region, signatures.collect()).await?.is_own);
     }
-    let signed: Vec<(&(FolderFile, Signed), bool)> = signatures.iter().zip(is_own).collect();
+    let signed: Vec<(&(FolderFile, Signed), bool)> = folder.signatures.iter().zip(is_own).collect();
     let own_keys: BTreeSet<_> =
         signed.iter().filter(|(_, own)| *own).map(|((_, it), _)| it.end.signing_key_id).collect();
     if let Some(((file, _), _)) = signed.iter().find(|((_, it), own)| !own && own_keys.contains(&it.end.signing_key_id))
@@ -99,6 +101,18 @@ pub(super) async fn sources(
             "{region} did not write the file {number} of the generation {generation}"
         )));
     }
+
+    let is_own = |signed: &Signed| own_keys.contains(&signed.end.signing_key_id);
+    let clusters = clusters_in(&folder, |signed| options.new_cluster && !is_own(signed));
+    let restored_from = restored_from(client, region).await?.filter(|_| !options.second_cluster).unwrap_or_default();
+    let later_generations = &status.second_writer_generations;
+    let choice = Choice { named: options.source_cluster, restored_from: &restored_from, later_generations };
+    let chosen = choice.among(&clusters)?;
+    let is_restored = |signed: &Signed| is_own(signed) || chosen.is_some_and(|cluster| cluster.has(signed));
+
+    let Folder { backups, signatures, damage, locked, torn } = folder;
+    let mut restored = signatures.iter().map(|(_, signed)| signed).filter(|signed| is_restored(signed));
+    let is_partial = restored.all(|signed| signed.header.is_partial);
     let is_present = |file: &FolderFile| file.generation.to_string() == status.generation;
     let has_present_store = signatures.iter().any(|(file, _)| is_present(file));
     let is_lacking = |generation: String| {
@@ -113,7 +127,6 @@ pub(super) async fn sources(
         torn,
         is_partial,
         has_present_store,
-        has_own_folder: !status.directory.is_empty(),
         has_merged: status.last_merge.is_some(),
         ..FolderFacts::default()
     };
@@ -121,13 +134,14 @@ pub(super) async fn sources(
     for backup in backups.into_iter().rev() {
         let kind = |signed: &Signed| (signed.end.signing_key_id, signed.header.signing_key_id.is_some());
         let files = || signatures.iter().filter(|(_, it)| kind(it) == kind(&backup.signed)).map(|(file, _)| file);
-        let is_foreign = !own_keys.contains(&backup.signed.end.signing_key_id);
-        let is_skipped = is_foreign && !options.new_cluster;
+        let is_foreign = !is_own(&backup.signed);
+        let is_skipped = !is_restored(&backup.signed);
         let generations = if is_skipped { &mut facts.foreign } else { &mut facts.generations };
         generations.extend(files().map(|file| file.generation.to_string()));
         let is_current = files().any(is_present);
         sources.extend((!is_skipped).then_some(Source { backup, is_foreign, is_current, is_folder: true }));
     }
+    facts.of_second_writer = later_generations.iter().filter(|it| facts.generations.contains(*it)).cloned().collect();
     Ok((sources, facts))
 }
 
@@ -143,7 +157,9 @@ impl FolderFacts {
             self.has_skipped_key |=
                 alive.any(|it| findings.left.contains(it) || findings.without_material.contains(it));
         }
-        match self.foreign.first().filter(|_| sources.is_empty() || !(self.has_merged || findings.has_work())) {
+        let has_chosen = sources.iter().any(|source| source.is_foreign);
+        let is_meant = !has_chosen && (sources.is_empty() || !(self.has_merged || findings.has_work()));
+        match self.foreign.first().filter(|_| is_meant) {
             Some(generation) => Err(ClientError::failed(format!(
                 "the control log does not have the key that signed the generation {generation}: either the whole cluster \
                  was lost and created again (--new-cluster), or {region} did not write these files"
@@ -153,21 +169,28 @@ impl FolderFacts {
     }
 }
 
-/// Reports how much of which files the Region has now, so that it may remove them from its folder.
+/// Reports which files and positions the Region has now. It then no longer waits for them, and may remove the files.
 pub(super) async fn confirm(
     client: &Client,
     region: &RegionName,
     sources: &[Source],
-    facts: &FolderFacts,
+    facts: Option<&FolderFacts>,
 ) -> Result<()> {
+    let status = describe(client, region, Vec::new()).await?;
+    // A Region with a folder counts only the files of a folder. An earlier version without one counts nothing.
+    let counts = if status.status.is_some() { facts.is_some() } else { status.restored_from.is_some() };
+    if !counts {
+        return Ok(());
+    }
+
     let entries = sources.iter().flat_map(|source| coverage_codec::encode(&source.backup.coverage));
     let files: Vec<_> = entries.map(|(name, bytes)| pb::MergedFile { name, bytes }).collect();
     let mut service = client.backup_folder(region)?;
     for files in files.chunks(ITEMS_PER_CALL) {
         let request = pb::ConfirmRestoreRequest {
             files: files.to_vec(),
-            is_partial: facts.is_partial,
-            keeps_files: facts.has_skipped_key,
+            is_partial: facts.is_some_and(|facts| facts.is_partial),
+            keeps_files: facts.is_some_and(|facts| facts.has_skipped_key),
             ..Default::default()
         };
         client.change(region, service.confirm_restore(request)).await.map_err(|error| {
@@ -176,6 +199,12 @@ pub(super) async fn confirm(
         })?;
     }
     Ok(())
+}
+
+/// Returns the lost cluster that the Region's cluster was restored from; `None` if the Region runs an earlier version.
+async fn restored_from(client: &Client, region: &RegionName) -> Result<Option<ClusterKeys>> {
+    let keys = describe(client, region, Vec::new()).await?.restored_from;
+    Ok(keys.map(|keys| ClusterKeys(keys.short_ids.into_iter().map(ShortKeyId).collect())))
 }
 
 async fn describe(

@@ -9,8 +9,8 @@ use kms_core::recovery::restore::{Answer, Batch, Preference, ReplicaName, Shared
 use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
 use kms_proto::backup_codec::{encode_header, encode_key, encode_removals, encode_shared};
 use kms_proto::cluster::v1::{
-    DescribeSealingKeyRequest, ItemFate, KeyFate, LostImport, RestoreKeysRequest, RestoreKeysResponse, RestoredKey,
-    SealedKey, SealedMaterial,
+    ClusterRestoreStep, DescribeSealingKeyRequest, ItemFate, KeyFate, LostImport, RestoreKeysRequest,
+    RestoreKeysResponse, RestoredKey, SealedKey, SealedMaterial,
 };
 use kms_types::{GrantId, NameEpoch, RegionName};
 use std::collections::BTreeSet;
@@ -105,6 +105,12 @@ impl Sending<'_> {
         Ok(())
     }
 
+    /// Records the beginning or the end of the Region's restore of a lost cluster.
+    pub(super) async fn record(&self, regions: &BTreeSet<RegionName>, is_done: bool) -> Result<()> {
+        let step = ClusterRestoreStep { regions: regions.iter().map(ToString::to_string).collect(), is_done };
+        self.ask(RestoreKeysRequest { cluster_restore: Some(step), ..Default::default() }, true).await.map(drop)
+    }
+
     async fn send_keys(
         &self,
         mut keys: Vec<(KeyBackup, Option<GrantId>)>,
@@ -164,6 +170,7 @@ impl Sending<'_> {
             signing_key_id: signed.end.signing_key_id.to_vec(),
             signature: signed.end.signature.clone(),
             new_cluster: self.source.is_foreign,
+            second_cluster: self.options.second_cluster,
             keys_only: self.options.keys_only,
             is_current: self.source.is_current,
             is_folder: self.source.is_folder,

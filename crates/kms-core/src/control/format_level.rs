@@ -100,8 +100,8 @@ impl FormatLevel {
                  some."
             }
             Self::APPLICATIONS => {
-                "Every Region runs version 0.5 or later, so every new backup names its certificate authority. An \
-                 operator can disable a key in all its Regions. The audit log is closed and compressed in pieces, which can \
+                "Every Region runs version 0.5 or later, so every new backup names its cluster and its \
+                 certificate authority. An operator can disable a key in all its Regions. The audit log is closed and compressed in pieces, which can \
                  be archived or expire."
             }
             _ => "",
@@ -120,9 +120,10 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
-            Self::DisableEverywhere(_) | Self::Recovery(RecoveryBody::ReturnDisableOrder(..)) => {
-                FormatLevel::APPLICATIONS
-            }
+            Self::DisableEverywhere(_)
+            | Self::Recovery(
+                RecoveryBody::ReturnDisableOrder(..) | RecoveryBody::ReportRestore(_) | RecoveryBody::ReportMirror(_),
+            ) => FormatLevel::APPLICATIONS,
             Self::RestoreKeySet(body) if body.0.disable_order != DisableOrder::NONE => FormatLevel::APPLICATIONS,
             Self::Recovery(RecoveryBody::RestoreMaterial(body))
                 if body.joins.as_ref().is_some_and(KeptProperties::has_disable_order) =>

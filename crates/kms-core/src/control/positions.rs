@@ -1,7 +1,8 @@
 //! How far each Region's own changes go.
 //!
-//! A Region with a backup folder numbers the batches that it writes, and reports the last one in which a caller changed
-//! something. A later store of that Region is complete only when it has reached every position on record.
+//! A Region numbers the batches that it writes, and reports the last one in which a caller changed something. Without a
+//! backup folder, it counts only the changes of which the control log has no copy. A later store of that Region is complete
+//! only when it has reached every position on record.
 
 use super::ControlState;
 use kms_types::{RegionName, Timestamp};

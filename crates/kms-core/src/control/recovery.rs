@@ -1,7 +1,8 @@
 //! Shared data from which a Region recovers its keys after losing its disk.
 
 use super::{
-    FileKind, Fingerprints, FormatLevel, InitialProperties, Positions, ReportPositions, RestoreMaterial, SealedBox,
+    ClusterRestore, FileKind, Fingerprints, FormatLevel, InitialProperties, Positions, ReportPositions,
+    RestoreMaterial, SealedBox,
 };
 use crate::disable::DisableOrder;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
@@ -24,14 +25,22 @@ pub struct RegionRecovery {
     pub store_lost_at: Option<Timestamp>,
     /// The files that the Region uses and has used. They stay on record when it leaves.
     pub fingerprints: Fingerprints,
-    /// How far its own changes go. Empty below [`FormatLevel::EVIDENCE`], and if it never had a backup folder.
+    /// How far its own changes go. Empty below [`FormatLevel::EVIDENCE`].
     pub positions: Positions,
+    /// What it has restored of a lost cluster. It stays on record when the Region leaves.
+    pub cluster_restore: ClusterRestore,
+    /// Whether its audit log has a mirror, so that a new disk expects one too.
+    pub is_mirrored: bool,
 }
 
 impl RegionRecovery {
     /// Returns what is kept of a Region that leaves the cluster.
     pub(super) fn after_departure(&self) -> Self {
-        Self { fingerprints: self.fingerprints.clone(), ..Self::default() }
+        Self {
+            fingerprints: self.fingerprints.clone(),
+            cluster_restore: self.cluster_restore.clone(),
+            ..Self::default()
+        }
     }
 }
 
@@ -245,6 +254,10 @@ pub enum RecoveryBody {
     /// Returns an order that the proposing holder has applied, and that the control log has lost. Needs
     /// [`FormatLevel::APPLICATIONS`].
     ReturnDisableOrder(KeyId, DisableOrder),
+    /// Adds to what the proposing Region has restored of a lost cluster. Needs [`FormatLevel::APPLICATIONS`].
+    ReportRestore(ClusterRestore),
+    /// Reports whether the proposing Region's audit log has a mirror. Needs [`FormatLevel::APPLICATIONS`].
+    ReportMirror(bool),
 }
 
 impl super::KeySet {

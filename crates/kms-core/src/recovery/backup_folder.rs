@@ -2,8 +2,8 @@
 //! copy without it.
 
 use crate::control::{ControlBody, ControlState, KeySet};
-use crate::regional::{KeyRecord, Property, RegionalBody, RegionalState, Stamp};
-use kms_types::{KeyMaterialId, RegionName, Timestamp};
+use crate::regional::{KeyRecord, Property, RegionalBody, RegionalChange, RegionalState, Stamp};
+use kms_types::{KeyMaterialId, Origin, RegionName, Timestamp};
 
 impl RegionalBody {
     /// Returns whether the command creates a key or key material that the loss of this Region's disk would destroy.
@@ -68,6 +68,36 @@ impl RegionalBody {
             | Self::ForgetDestroyed(_) => false,
         }
     }
+}
+
+impl RegionalChange {
+    /// Returns whether the control log has no copy of this row when a caller changes it. Without a backup it is lost with the disk.
+    #[must_use]
+    pub fn is_unshared(&self) -> bool {
+        match self {
+            Self::PutKey(record) => !record.is_multi_region(),
+            // The only material that a caller gives to a multi-Region key is imported.
+            Self::PutMaterial(..)
+            | Self::PutAlias(_)
+            | Self::DeleteAlias(..)
+            | Self::PutGrant(_)
+            | Self::DeleteGrant(..) => true,
+            _ => false,
+        }
+    }
+}
+
+/// Returns whether a store has anything of which the control log has no copy.
+#[must_use]
+pub fn has_unshared_state(regional: &RegionalState) -> bool {
+    regional.keys_after(None).any(|record| {
+        let has_import =
+            record.origin == Origin::External && record.materials.iter().any(|version| version.is_present());
+        !record.is_multi_region()
+            || has_import
+            || regional.aliases_of(&record.key_id).next().is_some()
+            || regional.grants_of(&record.key_id, None).next().is_some()
+    })
 }
 
 /// What a Region knows about whether its store has all its changes.

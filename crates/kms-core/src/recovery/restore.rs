@@ -46,6 +46,8 @@ pub struct Terms {
     pub is_certain: bool,
     /// Whether the cluster was created again after a total loss.
     pub new_cluster: bool,
+    /// Whether the cluster was restored from another lost cluster before. The times of the two cannot be compared.
+    pub is_second_cluster: bool,
     /// Whether the source names its certificate authorities, and the cluster trusts none of them.
     pub has_other_authority: bool,
     /// The [`SharedBackup::landmarks`] of the texts that return. `None` if the backup's principals do not return. In a
@@ -73,6 +75,7 @@ impl Terms {
             is_folder: false,
             is_certain: true,
             new_cluster: false,
+            is_second_cluster: false,
             has_other_authority: false,
             landmarks: None,
             keys_only: false,

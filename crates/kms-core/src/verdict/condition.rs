@@ -43,6 +43,10 @@ pub struct Condition {
     pub needs_directory: bool,
     /// The changes that the control log knows of, and that its store lacks.
     pub missing: Option<Missing>,
+    /// Whether its cluster was restored from a lost one that had this Region, and the Region itself was not.
+    pub awaits_restore: bool,
+    /// Whether the cluster has an audit mirror that has never fetched this node's log.
+    pub lacks_mirror: bool,
     /// Its backup folder.
     pub folder: Option<Folder>,
     /// Whether it uses a root key that it has replaced.
@@ -138,6 +142,8 @@ pub struct Folder {
     pub has_unmerged_files: bool,
     /// Whether it has files of a cluster that this installation had founded before.
     pub has_lost_cluster: bool,
-    /// Generations that another node has begun while this one was writing the folder.
+    /// Generations that another node with the Region's keys has begun while this one was writing the folder.
     pub of_second_writer: Vec<String>,
+    /// Generations that another cluster of the same name has begun after this Region.
+    pub of_later_cluster: Vec<String>,
 }

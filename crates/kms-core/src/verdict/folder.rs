@@ -27,44 +27,78 @@ pub(super) fn findings(it: &Condition) -> Vec<Finding> {
     }
     if !folder.of_second_writer.is_empty() {
         let cause = format!(
-            "Another node writes to the backup folder of {region}, such as a clone of its machine (generation {}). The \
-             Region does not merge those files.",
+            "The backup folder of {region} has a second history (generation {}), which the Region does not merge. Another \
+             node writes it, such as a clone of the machine, or this machine has returned to a snapshot.",
             folder.of_second_writer.join(", ")
         );
-        add("second-writer", cause, &format!("Stop that node, and move its files out of {directory}."));
+        let step = format!(
+            "If those changes are the Region's own, merge them: `meridian restore {directory} --identity FILE --to \
+             {region}`. If a clone made them, stop it, and move those files to another folder."
+        );
+        add("second-writer", cause, &step);
+    }
+    if !folder.of_later_cluster.is_empty() {
+        let cause = format!(
+            "Another cluster of the same name, such as a restore test, has written to the backup folder of {region} \
+             (generation {}). It began later than this one, and the Region lacks nothing because of it.",
+            folder.of_later_cluster.join(", ")
+        );
+        let step = format!("Stop that cluster, and move those files from {directory} to another folder.");
+        add("second-writer", cause, &step);
     }
     all
 }
 
-fn incomplete(it: &Condition) -> Option<Finding> {
-    let (region, none) = (&it.region, Folder::default());
-    let folder = it.folder.as_ref().unwrap_or(&none);
+fn incomplete(condition: &Condition) -> Option<Finding> {
+    let region = &condition.region;
+    let no_folder = Folder::default();
+    let folder = condition.folder.as_ref().unwrap_or(&no_folder);
+    let lacks_own_changes = condition.missing.is_some() || folder.lacks_changes;
     // The merge at a start has a finding of its own, and needs no advice.
-    if it.start == Some(Start::Merging) || it.missing.is_none() && !folder.lacks_changes {
+    if condition.start == Some(Start::Merging) || !(lacks_own_changes || condition.awaits_restore) {
         return None;
     }
-    let period = match &it.missing {
+
+    let period = match &condition.missing {
         Some(Missing { from, until }) => format!(", made between {from} and {until}"),
         None => String::new(),
+    };
+    let lack = if !lacks_own_changes {
+        format!("{region} was part of the cluster that this one was restored from, and has not been restored itself")
+    } else if condition.folder.is_some() {
+        format!("{region} lacks changes from its backup folder{period}")
+    } else {
+        format!("{region} has no backup folder, and lacks changes of its former store{period}")
     };
     let (impact, effect) = if folder.waits {
         (Impact::Degraded, "Keys and aliases that it does not know get a retryable error.")
     } else {
         (Impact::Unhealthy, "Keys may be missing, and revoked access may work.")
     };
-    let restore = format!("meridian restore {} --identity FILE --to {region}", folder.directory);
-    let give_up = format!("If they are lost, give them up: meridian region stop-waiting {region}");
-    let step = if folder.read_fault.is_some() {
-        "Make the files of the folder readable.".to_owned()
-    } else if folder.has_lost_cluster {
+
+    Some(Finding::new(Finding::INCOMPLETE, impact, format!("{lack}. {effect}"), way_to_complete(condition, folder)))
+}
+
+fn way_to_complete(condition: &Condition, folder: &Folder) -> String {
+    if folder.read_fault.is_some() {
+        return "Make the files of the folder readable.".to_owned();
+    }
+
+    let region = &condition.region;
+    let restore = |source: &str| format!("meridian restore {source} --identity FILE --to {region}");
+    let own_folder = restore(&folder.directory);
+    let remedy = if folder.has_lost_cluster {
         format!(
-            "The folder has the files of this installation's earlier cluster. Restore them: `{restore} --new-cluster`. {give_up}"
+            "The folder has the files of this installation's earlier cluster. Restore them: `{own_folder} --new-cluster`."
         )
+    } else if condition.awaits_restore {
+        format!("Restore its backups of the lost cluster: `{} --new-cluster`.", restore("BACKUP"))
     } else if folder.has_unmerged_files {
-        format!("The folder has changes from an earlier store. Restore them: `{restore}`. {give_up}")
+        format!("The folder has changes from an earlier store. Restore them: `{own_folder}`.")
+    } else if condition.folder.is_some() {
+        "Mount the latest backup folder of the Region.".to_owned()
     } else {
-        format!("Mount the latest backup folder of the Region. {give_up}")
+        format!("Restore its newest backups: `{}`.", restore("BACKUP"))
     };
-    let cause = format!("{region} lacks changes from its backup folder{period}. {effect}");
-    Some(Finding::new(Finding::INCOMPLETE, impact, cause, step))
+    format!("{remedy} If they are lost, give them up: meridian region stop-waiting {region}")
 }

@@ -1,7 +1,8 @@
 //! The findings of a Region, and whether its store counts as complete.
 
+use kms_core::control::FileKind;
 use kms_core::recovery::backup_folder::{Evidence, FolderEvidence};
-use kms_core::verdict::{Condition, Distrust, Folder, Impact, Missing, Start, Trust, findings};
+use kms_core::verdict::{Condition, Distrust, Folder, Impact, Listener, Missing, Start, Trust, findings};
 use kms_types::KeyId;
 
 type Fault = fn(&mut Condition);
@@ -15,7 +16,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 25] = [
+const FAULTS: [(Fault, &str, Impact); 30] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -40,7 +41,12 @@ const FAULTS: [(Fault, &str, Impact); 25] = [
     (|it| folder(it).removal_fault = Some(why()), "folder-not-pruned", Impact::Unhealthy),
     (|it| folder(it).of_second_writer = vec![why()], "second-writer", Impact::Unhealthy),
     (|it| it.has_former_root_key = true, "former-root-key", Impact::Unhealthy),
-    (|it| it.former_files = vec![("principals file", vec![why()])], "former-file", Impact::Unhealthy),
+    (|it| it.former_files = vec![FileKind::Principals], "former-file", Impact::Unhealthy),
+    (|it| it.cloned_regions = vec![why()], "second-node", Impact::Unhealthy),
+    (|it| it.expired_certificates = vec![Listener::Api], "certificate-expired", Impact::Unhealthy),
+    (|it| it.awaits_restore = true, "incomplete", Impact::Unhealthy),
+    (|it| it.lacks_mirror = true, "not-mirrored", Impact::Unhealthy),
+    (|it| folder(it).of_later_cluster = vec![why()], "second-writer", Impact::Unhealthy),
 ];
 
 fn after(faults: &[Fault]) -> Condition {

@@ -1,11 +1,12 @@
 //! `meridian.cluster.v1.BackupFolder`: the steps of a restore from the backup folder that a backup file does not have.
 
+use super::own_entry;
 use super::recording::Call;
 use super::status::check_count;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::control::{MEMBERS_MAX, RegionRole};
+use kms_core::control::{ClusterRestore, MEMBERS_MAX, RecoveryBody, RegionRole};
 use kms_core::recovery::legacy::Amendment;
 use kms_proto::backup_codec::signed_bytes;
 use kms_proto::cluster::v1 as pb;
@@ -40,30 +41,43 @@ impl BackupFolderService {
         if request.allows_founding {
             return self.allow_founding(request.founders).map(|()| pb::ConfirmRestoreResponse {});
         }
-        let handles = Arc::clone(&self.handles);
-        if request.ends_wait && handles.backups.folder.is_none() {
-            return off_thread(move || give_up(&handles)).await;
-        }
-        let folder = handles.backups.folder.clone();
-        let folder = folder.ok_or_else(|| Status::failed_precondition("this Region has no backup folder"))?;
         let merged = coverage_codec::decode(request.files.into_iter().map(|file| (file.name, file.bytes)));
         if merged.files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
             return Err(Status::invalid_argument("files: not the name of a file"));
         }
-        let (at_ms, recorded) = (handles.clock.now().millis(), Arc::clone(&folder));
+
+        let handles = Arc::clone(&self.handles);
         let recording = off_thread(move || {
-            if !merged.is_empty() {
-                let summary = "an operator has run `meridian restore`".to_owned();
-                let merge = pb::FolderMerge { at_ms, summary, problems: Vec::new(), is_partial: request.is_partial };
-                recorded.record_merge(&merged, merge, request.keeps_files)?;
+            let now = handles.clock.now();
+            match &handles.backups.folder {
+                _ if merged.is_empty() => {}
+                Some(folder) => {
+                    let summary = "an operator has run `meridian restore`".to_owned();
+                    let is_partial = request.is_partial;
+                    let merge = pb::FolderMerge { at_ms: now.millis(), summary, problems: Vec::new(), is_partial };
+                    folder.record_merge(&merged, merge, request.keeps_files)?;
+                }
+                None => handles.backups.reached.note_merged(merged, now)?,
             }
             if request.ends_wait { give_up(&handles) } else { Ok(()) }
         });
         let answer = recording.await?;
-        if !request.ends_wait {
+
+        if request.ends_wait {
+            self.end_awaited_restore().await?;
+        } else if let Some(folder) = &self.handles.backups.folder {
             folder.surveyed().await;
         }
         Ok(answer)
+    }
+
+    /// Gives up the Region's part of a lost cluster, if it still waits for that.
+    async fn end_awaited_restore(&self) -> Result<(), Status> {
+        if !self.handles.control.state().awaits_restore(self.handles.service.region()) {
+            return Ok(());
+        }
+        let given_up = ClusterRestore { is_done: true, ..ClusterRestore::default() };
+        own_entry::report(&self.handles, RecoveryBody::ReportRestore(given_up)).await
     }
 
     fn allow_founding(&self, founders: Vec<pb::Founder>) -> Result<(), Status> {
@@ -86,7 +100,10 @@ impl BackupFolderService {
         let period = self.handles.missing_changes().map(|it| format!("changes between {} and {}", it.from, it.until));
         let status = self.handles.backups.folder.as_ref().map(|folder| folder.status()).unwrap_or_default();
         let files = status.unrestored_generations.iter().chain(&status.foreign_generations).take(ITEMS_MAX);
-        let all: Vec<String> = period.into_iter().chain(files.map(|it| format!("generation {it}"))).collect();
+        let is_awaited = self.handles.control.state().awaits_restore(self.handles.service.region());
+        let part = is_awaited.then(|| "the Region's part of the lost cluster".to_owned());
+        let all: Vec<String> =
+            part.into_iter().chain(period).chain(files.map(|it| format!("generation {it}"))).collect();
         let unknown = || vec!["changes of which the cluster has no record".to_owned()];
         Elements::new().texts(Member::ACCEPTED_LOSSES, if all.is_empty() { unknown() } else { all })
     }
@@ -126,7 +143,9 @@ impl BackupFolder for BackupFolderService {
             let bytes = signed_bytes(&signed.digest.try_into().ok()?);
             Some(keys.verify(region, &bytes, &Signature { key, bytes: signed.signature }))
         };
+        let restored_from = self.handles.control.state().restored_from().0.into_iter().map(|key| key.0).collect();
         Ok(Response::new(pb::DescribeBackupFolderResponse {
+            restored_from: Some(pb::ClusterKeys { short_ids: restored_from }),
             status: self.handles.backups.folder.as_ref().map(|folder| folder.status()),
             is_own: signatures.into_iter().map(|signed| is_own(signed).unwrap_or(false)).collect(),
         }))

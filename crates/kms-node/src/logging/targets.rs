@@ -9,10 +9,11 @@ use tracing_subscriber::filter::ParseError;
 const SHOWN: &str = "meridian";
 const CRATE: &str = env!("CARGO_CRATE_NAME");
 /// Starts of paths in this crate, each with the start that the log shows. The first match counts.
-const MOVED: [(&str, &str); 11] = [
+const MOVED: [(&str, &str); 12] = [
     ("::listen::connections", "::listen::places"),
     ("::node::membership::registrar", "::node::region_line"),
     ("::node::membership::write_fence", "::node::closure"),
+    ("::node::backups::reporter", "::node::backup_folder::reporter"),
     ("::node::backups::", "::node::"),
     ("::node::identity::", "::node::"),
     ("::node::key_hierarchy::", "::node::"),

@@ -4,7 +4,7 @@ use super::audit;
 use super::audit::checkpoints::{CheckpointParts, Checkpoints, OwnLog};
 use super::audit::events::{EventParts, Events, RecordedTo};
 use super::audit::faults::Faults;
-use super::backups::backup_folder::{following, keeper, reporter};
+use super::backups::backup_folder::{following, keeper};
 use super::handles::Handles;
 use super::identity::identities;
 use super::key_hierarchy::root_key_change;
@@ -46,7 +46,7 @@ pub(super) fn start_for_keys(tasks: &mut Tasks, handles: &Handles) {
     tasks.spawn("keys set aside", set_aside::run(parts, stop));
 }
 
-/// Starts the work on the backup folder, if one is configured.
+/// Starts the reports of the Region's positions, and the work on the backup folder if one is configured.
 ///
 /// # Errors
 /// Fails when no thread can be started.
@@ -55,12 +55,13 @@ pub(super) fn start_for_backups(
     handles: &Handles,
     regional: &Arc<dyn RegionalLog>,
 ) -> std::io::Result<()> {
+    let reporter = Arc::clone(&handles.backups.reporter);
+    tasks.spawn("positions", reporter.run(handles.control.clone(), Arc::clone(&handles.clock), tasks.stop_token()));
+
     let Some(folder) = &handles.backups.folder else { return Ok(()) };
     let (source, stop) = (Arc::new(handles.backup_source()), tasks.stop_token());
     let (caught_up, stopping) = (Arc::clone(&handles.caught_up), Arc::clone(&handles.requests.stopping));
     tasks.spawn("full backups", keeper::start(Arc::clone(folder), source, caught_up, stopping, stop.clone())?);
-    let (control, clock) = (handles.control.clone(), Arc::clone(&handles.clock));
-    tasks.spawn("positions", reporter::run(Arc::clone(folder), control, clock, stop.clone()));
     tasks.spawn("backup folder", following::run(Arc::clone(folder), Arc::clone(regional), stop));
     Ok(())
 }
@@ -128,6 +129,7 @@ pub(super) fn start_for_audit(
     let checkpoints =
         Checkpoints::new(parts, directory, config.audit.checkpoint_interval, recorded_to.clone(), own_log);
     tasks.spawn("checkpoints", checkpoints.run(stop.clone()));
+    tasks.spawn("audit mirror", Arc::clone(&audit.mirror).record(config.region.clone(), control.clone(), stop.clone()));
     tasks.spawn("volumes", Arc::clone(&audit.volumes).run(stop.clone()));
     let parts = EventParts {
         cluster_id: member.cluster_id.clone(),

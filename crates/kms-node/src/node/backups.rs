@@ -6,11 +6,14 @@ pub(crate) mod history;
 pub(crate) mod installation;
 mod ledger;
 pub(crate) mod positions;
+pub(crate) mod reporter;
 
 use backup_folder::BackupFolder;
 use history::BackupHistory;
+use kms_core::recovery::backup::Coverage;
 use kms_service::PublishedState;
 use positions::Reached;
+use reporter::Reporter;
 use std::sync::Arc;
 
 /// What this Region has backed up, and where.
@@ -20,11 +23,24 @@ pub(crate) struct Backups {
     pub(crate) made: Arc<BackupHistory>,
     /// How far this store has come. A Region can lack changes although it has no folder any more.
     pub(crate) reached: Arc<Reached>,
+    /// Keeps the control log informed of that.
+    pub(crate) reporter: Arc<Reporter>,
     /// Absent unless configured.
     pub(crate) folder: Option<Arc<BackupFolder>>,
 }
 
 impl Backups {
+    /// Returns the positions that a backup file has if its state is read after this call. With a folder, the folder's own
+    /// files account for the positions, and a single file has none. Blocks.
+    pub(crate) fn coverage_of_file(&self, published: &PublishedState) -> Coverage {
+        if self.folder.is_some() {
+            return Coverage::default();
+        }
+        let recorded = published.read(|_, control| control.positions(published.region()));
+        let _between_batches = self.reached.hold_batches();
+        Coverage { files: Vec::new(), positions: self.reached.in_each_generation(&recorded) }
+    }
+
     /// Counts the keys with material that is on this Region's disk only, and in no backup.
     pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
         match &self.folder {

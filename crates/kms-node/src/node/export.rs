@@ -65,7 +65,8 @@ async fn write(handles: &Handles, recipient: &BackupRecipient, file: File) -> an
     let failure = Outcome::Failure { code: "Failed", message: "The backup was not written." };
     let mut record = handles.requests.call_log.begin(Priority::Operator, request_id, operation, failure);
     let source = &handles.backup_source();
-    let snapshot = Snapshot::take(source, recipient);
+    let coverage = handles.backups.coverage_of_file(handles.service.published());
+    let snapshot = Snapshot::take(source, recipient).covering(coverage, None);
     let (mut file, mut count) = (BufWriter::new(file), 0);
     let sink = async |bytes: &[u8], keys| {
         count = keys;

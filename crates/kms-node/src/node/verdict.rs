@@ -59,6 +59,8 @@ impl Handles {
             is_lease_over: !self.is_witness() && !principals.identities.lease().holds(),
             needs_directory: principals.file.load().all.is_empty() || self.process.config.lock().xks.is_some(),
             missing: self.missing_changes(),
+            awaits_restore: state.awaits_restore(region),
+            lacks_mirror: self.audit.mirror.is_overdue(),
             folder,
             has_former_root_key: self.member.fingerprints.has_former_root_key(),
             former_files: self.member.fingerprints.former_files(&state).into_keys().collect(),

@@ -5,8 +5,8 @@ use crate::format::{Format, parse_schedule, schedule};
 use crate::regional_codec::stamps;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{
-    FileKind, Fingerprints, KeptProperties, Position, Positions, RecoveryBody, RegionRecovery, ReportPositions,
-    ResealMaterial, RestoreMaterial, UnconfirmedKeys,
+    ClusterKeys, ClusterRestore, FileKind, Fingerprints, KeptProperties, Position, Positions, RecoveryBody,
+    RegionRecovery, ReportPositions, ResealMaterial, RestoreMaterial, ShortKeyId, UnconfirmedKeys,
 };
 use kms_core::disable::DisableOrder;
 use kms_types::{KeyMaterialId, Timestamp};
@@ -75,6 +75,8 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
             reached: report.reached.iter().map(position).collect(),
             retired: report.retired.iter().copied().collect(),
         }),
+        RecoveryBody::ReportRestore(report) => Body::ReportRestore(cluster_restore(report)),
+        RecoveryBody::ReportMirror(is_mirrored) => Body::ReportMirror(*is_mirrored),
         RecoveryBody::KeepProperties { key_id, added_at, kept: properties } => {
             Body::KeepProperties(pb::KeepProperties {
                 key_id: key_id.to_string(),
@@ -139,6 +141,8 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             reached: m.reached.iter().map(parse_position).collect(),
             retired: m.retired.into_iter().collect(),
         }),
+        Body::ReportRestore(m) => RecoveryBody::ReportRestore(parse_cluster_restore(format, m)?),
+        Body::ReportMirror(is_mirrored) => RecoveryBody::ReportMirror(is_mirrored),
         Body::KeepProperties(m) => RecoveryBody::KeepProperties {
             key_id: format.key_id(&m.key_id)?,
             added_at: Timestamp::from_millis(m.added_at_ms),
@@ -161,6 +165,9 @@ pub(super) fn of_region(recovery: &RegionRecovery) -> Option<pb::RegionRecovery>
         store_lost_at_ms: recovery.store_lost_at.map(Timestamp::millis),
         fingerprints: fingerprints(&recovery.fingerprints),
         positions: recovery.positions.0.iter().map(position).collect(),
+        cluster_restore: (recovery.cluster_restore != ClusterRestore::default())
+            .then(|| cluster_restore(&recovery.cluster_restore)),
+        is_mirrored: recovery.is_mirrored,
     };
     (*recovery != RegionRecovery::default()).then_some(message)
 }
@@ -181,6 +188,24 @@ pub(super) fn parse_of_region(
         store_lost_at: value.store_lost_at_ms.map(Timestamp::from_millis),
         fingerprints: parse_fingerprints(format, value.fingerprints)?,
         positions: Positions(value.positions.iter().map(parse_position).collect()),
+        cluster_restore: parse_cluster_restore(format, value.cluster_restore.unwrap_or_default())?,
+        is_mirrored: value.is_mirrored,
+    })
+}
+
+fn cluster_restore(restore: &ClusterRestore) -> pb::ClusterRestore {
+    pb::ClusterRestore {
+        source_keys: restore.source.0.iter().map(|key| key.0).collect(),
+        regions: restore.regions.iter().map(ToString::to_string).collect(),
+        is_done: restore.is_done,
+    }
+}
+
+fn parse_cluster_restore(format: Format, m: pb::ClusterRestore) -> Result<ClusterRestore, FormatError> {
+    Ok(ClusterRestore {
+        source: ClusterKeys(m.source_keys.into_iter().map(ShortKeyId).collect()),
+        regions: m.regions.iter().map(|region| format.region(region)).collect::<Result<_, _>>()?,
+        is_done: m.is_done,
     })
 }
 

@@ -48,6 +48,8 @@ fn header() -> BackupHeader {
         lacking: Vec::new(),
         authorities: Vec::new(),
         follows: 0,
+        cluster_keys: Default::default(),
+        regions: Default::default(),
     }
 }
 

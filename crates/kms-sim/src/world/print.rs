@@ -317,7 +317,10 @@ impl<'a> Print<'a> {
                 unreachable!("an exploration has no single-Region keys")
             }
             RecoveryBody::ReturnDisableOrder(..) => unreachable!("an exploration disables no key everywhere"),
-            RecoveryBody::ReportFingerprints(_) | RecoveryBody::ReportPositions(_) => {
+            RecoveryBody::ReportFingerprints(_)
+            | RecoveryBody::ReportPositions(_)
+            | RecoveryBody::ReportRestore(_)
+            | RecoveryBody::ReportMirror(_) => {
                 unreachable!("an exploration has no files")
             }
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {

@@ -12,6 +12,7 @@ use clap::{Args, ValueEnum};
 use kms_backup::{Backup, Folder, FolderReader, ReadError, RegionFiles, with_identity};
 use kms_client::Client;
 use kms_client::restore::{self, FolderFacts, Input, Options};
+use kms_core::control::ShortKeyId;
 use kms_core::recovery::restore::{Answer, Preference, ReplicaName};
 use kms_crypto::BackupIdentity;
 use kms_node::config::read_private_text;
@@ -38,8 +39,8 @@ First rebuild the Region with an empty disk and wait until it is ready: it recov
 keys from the other Regions. The restore then merges the backup into it. For each property, alias
 and grant the later change wins, and key material only grows. Keys that were destroyed after the
 backup are skipped. Files and folders can be restored in any order. The plan names what may have
-been revoked since the backup. Repeat the command after an interruption: it continues. It ends with
-0 only if everything that can be restored is restored.")]
+been revoked since the backup. Repeat the command after an interruption: it continues. It exits with
+code 0 only if everything in the backup is restored, and after a folder only if the Region is complete.")]
 pub(crate) struct RestoreArgs {
     /// The backup: a file, or a backup folder.
     file: PathBuf,
@@ -76,6 +77,13 @@ pub(crate) struct RestoreArgs {
     /// residency rules are restored too.
     #[arg(long)]
     new_cluster: bool,
+    /// If the folder has files of several clusters of this name: the one to restore. The command lists their IDs.
+    #[arg(long, value_name = "ID", conflicts_with = "verify")]
+    source_cluster: Option<ShortKeyId>,
+    /// Merge this backup although the cluster was restored from another lost cluster. The later change of each key wins,
+    /// and users and roles are only added.
+    #[arg(long, requires = "new_cluster")]
+    second_cluster: bool,
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
@@ -137,19 +145,47 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
             Failure::failed(format!("the restore is incomplete: {name} was not restored: {reason}{others}")).into()
         );
     }
-    let FolderFacts { damage, locked, .. } = plan.folder.unwrap_or_default();
-    Ok(unreadable("only the readable part of the folder was restored: ", &damage, &locked)?)
+    if let Some(FolderFacts { damage, locked, .. }) = &plan.folder {
+        unreadable("only the readable part of the folder was restored: ", damage, locked)?;
+    }
+    if plan.options.keys_only {
+        return Ok(());
+    }
+
+    match runtime.block_on(restore::remaining_lack(&client, &region))? {
+        None => Ok(()),
+        Some(lack) if plan.folder.is_some() => {
+            Err(Failure::failed(format!("the folder is restored, but it is not the latest one. {}", lack.text()))
+                .into())
+        }
+        // A file is expected to be older than the loss.
+        Some(lack) => {
+            output::note(lack.text());
+            Ok(())
+        }
+    }
 }
 
 fn options(args: &RestoreArgs) -> Result<Options, Failure> {
     let answers = Answer::by_key(args.same_replica.iter().copied(), &args.replicated_again)
         .map_err(|key_id| Failure::usage(format!("name {key_id} once, with --same-replica or --replicated-again")))?;
+    if args.source_cluster.is_some() && !args.new_cluster {
+        return Err(Failure::usage("--source-cluster needs --new-cluster"));
+    }
     let brought_back = args.destroyed.iter().copied().collect();
     let preference = args.prefer.map(|side| match side {
         Side::Backup => Preference::Backup,
         Side::Region => Preference::Region,
     });
-    Ok(Options { new_cluster: args.new_cluster, keys_only: args.keys_only, brought_back, answers, preference })
+    Ok(Options {
+        new_cluster: args.new_cluster,
+        source_cluster: args.source_cluster,
+        second_cluster: args.second_cluster,
+        keys_only: args.keys_only,
+        brought_back,
+        answers,
+        preference,
+    })
 }
 
 /// Asks the operator, and lets empty nodes found a cluster although they have the folders of a lost one.

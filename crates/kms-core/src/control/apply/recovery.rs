@@ -4,8 +4,8 @@ use super::{Step, put, signing_keys};
 use crate::control::fingerprints::FINGERPRINT_BYTES_MAX;
 use crate::control::positions::POSITIONS_MAX;
 use crate::control::{
-    ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, RecoveryBody, Refusal,
-    RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, UnconfirmedKeys,
+    ClusterRestore, ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, RecoveryBody,
+    Refusal, RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, UnconfirmedKeys,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,8 @@ impl ControlState {
             RecoveryBody::ReportFingerprints(report) => self.report_fingerprints(region, report),
             RecoveryBody::ReturnDisableOrder(key_id, order) => self.return_disable_order(region, key_id, *order),
             RecoveryBody::ReportPositions(report) => self.report_positions(region, report),
+            RecoveryBody::ReportRestore(report) => self.report_restore(region, report),
+            RecoveryBody::ReportMirror(is_mirrored) => self.report_mirror(region, *is_mirrored),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.keep_properties(region, key_id, *added_at, kept)
             }
@@ -104,6 +106,20 @@ impl ControlState {
         let old = self.full_line(region)?;
         let mut entry = old.clone();
         entry.recovery.positions = old.recovery.positions.after(report);
+        put_line(old, entry)
+    }
+
+    fn report_restore(&self, region: &RegionName, report: &ClusterRestore) -> Step {
+        let old = self.full_line(region)?;
+        let mut entry = old.clone();
+        entry.recovery.cluster_restore = old.recovery.cluster_restore.after(report).ok_or(Refusal::Malformed)?;
+        put_line(old, entry)
+    }
+
+    fn report_mirror(&self, region: &RegionName, is_mirrored: bool) -> Step {
+        let old = self.line(region)?;
+        let mut entry = old.clone();
+        entry.recovery.is_mirrored = is_mirrored;
         put_line(old, entry)
     }
 

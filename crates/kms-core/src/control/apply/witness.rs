@@ -23,7 +23,7 @@ impl ControlState {
         match body {
             // Its own entries, and the audit logs.
             ControlBody::RegisterRegion(body) => body.role == RegionRole::Witness,
-            ControlBody::Recovery(RecoveryBody::KeepKeys { .. } | RecoveryBody::ReportFingerprints(_))
+            ControlBody::Recovery(RecoveryBody::KeepKeys { .. } | RecoveryBody::ReportFingerprints(_) | RecoveryBody::ReportMirror(_))
             | ControlBody::SignCheckpoint(_)
             | ControlBody::CountersignCheckpoint(_)
             | ControlBody::DeclareAuditBreak(_)

@@ -115,6 +115,8 @@ pub struct KeyReport {
     pub grants_left_out: usize,
     /// Whether the source has later properties than the Region, or removes or moves aliases, grants or imports.
     pub replaces: bool,
+    /// Imported material that the Region has, and that the restore deletes.
+    pub deleted_materials: Vec<KeyMaterialId>,
     /// Whether the key is enabled again.
     pub enables: bool,
     /// Whether the key gets another policy.
@@ -146,6 +148,7 @@ impl KeyReport {
             grants: Vec::new(),
             grants_left_out: 0,
             replaces: false,
+            deleted_materials: Vec::new(),
             enables: false,
             has_other_policy: false,
             aliases_removed: 0,
@@ -168,7 +171,10 @@ impl KeyReport {
             RegionalChange::DeleteAlias(..) => self.aliases_removed = self.aliases_removed.saturating_add(1),
             RegionalChange::PutGrant(grant) => self.grants.push(grant.grant_id),
             RegionalChange::DeleteGrant(..) => self.grants_revoked = self.grants_revoked.saturating_add(1),
-            RegionalChange::DeleteMaterial(..) => self.replaces = true,
+            RegionalChange::DeleteMaterial(_, material_id) => {
+                self.deleted_materials.push(*material_id);
+                self.replaces = true;
+            }
             RegionalChange::PutHeldDate(date) => self.was_pending_deletion |= date.material_id.is_none(),
             _ => {}
         }

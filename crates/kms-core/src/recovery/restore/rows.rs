@@ -71,7 +71,7 @@ impl Restorer {
     }
 
     /// Plans the rows of a key. `existing` is the Region's resource, unless that is of an earlier replica.
-    pub(super) fn plan_rows(
+    pub(in crate::recovery) fn plan_rows(
         &self,
         offer: &Offer<'_>,
         (record, stamps): &(KeyRecord, KeyStamps),

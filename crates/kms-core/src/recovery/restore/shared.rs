@@ -119,7 +119,9 @@ impl Restorer {
         {
             plans.extend(control.operators().missing_of(operators).map(plan_operator));
         }
-        if self.terms.new_cluster {
+        if self.terms.is_second_cluster {
+            plans.extend(self.plan_entries(part, control).into_iter().map(only_added));
+        } else if self.terms.new_cluster {
             plans.extend(self.plan_entries(part, control));
         } else if self.needs_shared(control) {
             plans.extend(self.plan_entries(part, control).into_iter().map(only_named));
@@ -178,7 +180,8 @@ impl Restorer {
     #[must_use]
     pub fn finish_shared(&self, control: &ControlState) -> Option<ControlBody> {
         let as_of = IdentityChange::PutRestoredAsOf(self.as_of());
-        (self.needs_shared(control) && self.decides(control.identities())).then(|| restore(as_of))
+        let is_latest = self.decides(control.identities()) && !self.terms.is_second_cluster;
+        (self.needs_shared(control) && is_latest).then(|| restore(as_of))
     }
 
     fn revision(&self) -> Option<Revision> {
@@ -190,9 +193,14 @@ impl Restorer {
         self.revision().map_or(self.terms.origin.taken_at, |revision| revision.at.plus(Duration::from_millis(1)))
     }
 
+    /// Returns the time of the latest backup of the source's cluster from which shared items have returned.
+    fn restored_as_of(&self, directory: &IdentityState) -> Option<Timestamp> {
+        if self.terms.is_second_cluster { None } else { directory.restored_as_of() }
+    }
+
     /// Returns whether the backup is newer than every other from which shared items have returned.
     fn decides(&self, directory: &IdentityState) -> bool {
-        directory.restored_as_of().is_none_or(|as_of| as_of < self.as_of())
+        self.restored_as_of(directory).is_none_or(|as_of| as_of < self.as_of())
     }
 
     /// Plans the switch of the IAM API, if the backup has it in the other position. A new cluster has it on, which would
@@ -208,7 +216,7 @@ impl Restorer {
 
     fn plan_policy(&self, policy: &Arc<PolicyEntry>, directory: &IdentityState) -> SharedPlan {
         let has_returned =
-            |known: &PolicyEntry| directory.restored_as_of().is_some_and(|as_of| known.created_at < as_of);
+            |known: &PolicyEntry| self.restored_as_of(directory).is_some_and(|as_of| known.created_at < as_of);
         let fate = match directory.policy(&policy.id) {
             Some(known) if known == policy => SharedFate::Unchanged,
             Some(_) if !self.decides(directory) => SharedFate::Unchanged,
@@ -304,7 +312,7 @@ impl Restorer {
         // A renamed user returns in place of the one with its former name, whose access keys have gone with it.
         let is_renamed = user.renames() > 0 && directory.principal(&user.id).is_none();
         let had_returned = |key: &AccessKeyEntry| {
-            !is_renamed && directory.restored_as_of().is_some_and(|as_of| key.created_at < as_of)
+            !is_renamed && self.restored_as_of(directory).is_some_and(|as_of| key.created_at < as_of)
         };
         let offered = saved.access_keys_of(&user.id).map(|key| match directory.access_key(&key.id) {
             Some(known) if known.user != key.user => plan(key, SharedFate::Taken, None),
@@ -326,7 +334,7 @@ impl Restorer {
         let fate = match control.residency() {
             Some(known) if (&known.rules, &known.accepted) == (&saved.rules, &saved.accepted) => SharedFate::Unchanged,
             _ if !self.decides(directory) => SharedFate::Unchanged,
-            Some(_) if directory.restored_as_of().is_none() => SharedFate::Taken,
+            Some(_) if self.restored_as_of(directory).is_none() => SharedFate::Taken,
             Some(_) => SharedFate::Replaced,
             None => SharedFate::Returns,
         };
@@ -375,6 +383,16 @@ fn only_named(plan: SharedPlan) -> SharedPlan {
         _ => SharedFate::Unchanged,
     };
     SharedPlan { item: plan.item, fate, body: None }
+}
+
+/// Keeps a plan from changing an item that exists. Nothing shows which of two clusters has its later state.
+fn only_added(plan: SharedPlan) -> SharedPlan {
+    match plan.fate {
+        SharedFate::Replaced | SharedFate::Deleted => {
+            SharedPlan { item: plan.item, fate: SharedFate::Unchanged, body: None }
+        }
+        _ => plan,
+    }
 }
 
 const fn restore(row: IdentityChange) -> ControlBody {

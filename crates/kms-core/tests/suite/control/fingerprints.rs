@@ -1,8 +1,7 @@
 //! The fingerprints of the Regions' files.
 
-use super::directory::c;
 use super::*;
-use kms_core::control::{FileKind, FormatLevel, RecoveryBody, RegionRole, RegisterRegion};
+use kms_core::control::{FileKind, FormatLevel, RecoveryBody};
 
 fn report(fingerprint: &str) -> ControlBody {
     ControlBody::Recovery(RecoveryBody::ReportFingerprints([(FileKind::Principals, fingerprint.to_owned())].into()))

@@ -70,7 +70,8 @@ impl File<'_> {
     /// Sends everything but the last part, and returns that.
     async fn write(&mut self, recipient: &BackupRecipient) -> Result<(SentBackup, pb::BackupPart), Status> {
         let source = &self.handles.backup_source();
-        let snapshot = Snapshot::take(source, recipient);
+        let coverage = self.handles.backups.coverage_of_file(self.handles.service.published());
+        let snapshot = Snapshot::take(source, recipient).covering(coverage, None);
         let taken_at = snapshot.header.origin.taken_at;
         self.total = u64::try_from(snapshot.keys.len()).unwrap_or(u64::MAX);
         let sink = async |bytes: &[u8], keys| {

@@ -113,6 +113,7 @@ pub(super) fn key(report: KeyReport, has_steps: bool) -> pb::RestoredKey {
         has_other_policy: report.has_other_policy,
         aliases_removed: count(report.aliases_removed),
         grants_revoked: count(report.grants_revoked),
+        deleted_material_ids: report.deleted_materials.iter().map(ToString::to_string).collect(),
         is_outdated: report.is_outdated,
     }
 }

@@ -1,19 +1,20 @@
 //! Keys, users, roles and residency rules that return from a backup.
 
 use super::messages::{self, Content};
-use crate::grpc::status;
+use crate::grpc::{own_entry, status};
 use crate::node::backups::installation::{authorities, is_of_installation};
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use crate::tls::Peer;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
+use kms_core::control::{ClusterKeys, ClusterRestore, FormatLevel, RecoveryBody};
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{Answer, Preference, Stamping, Terms};
-use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
+use kms_proto::backup_codec::{BackupHeader, decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
 use kms_tls::PeerIdentity;
-use kms_types::{KeyId, KeyMaterialId, Timestamp};
+use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,16 +67,69 @@ pub(super) async fn restore(
     let runtime = Handle::current();
     let restoring = spawn_blocking(move || {
         runtime.block_on(async {
-            let restore = handles.service.restore_from(terms(&handles, &request).await?);
+            let terms = terms(&handles, &request).await?;
+            let is_second_cluster = terms.is_second_cluster;
+            let restore = handles.service.restore_from(terms);
             let restored = restore_content(&restore, &request, &Content::of(&request)?, &details).await;
             let restored = restored.map_err(|error| status::from_kms(&error))?;
-            if let Some(folder) = handles.backups.folder.as_ref().filter(|_| changed_keys(&restored).next().is_some()) {
-                folder.note_present_state(handles.clock.now()).map_err(|error| Status::internal(error.to_string()))?;
+            if changed_keys(&restored).next().is_some() {
+                let noted = handles.backups.reporter.note_present_state(handles.clock.now());
+                noted.map_err(|error| Status::internal(error.to_string()))?;
+            }
+            if let Some(step) = request.cluster_restore.as_ref().filter(|_| request.new_cluster) {
+                record_step(&handles, &request, step, is_second_cluster).await?;
             }
             Ok(restored)
         })
     });
     restoring.await.unwrap_or_else(|error| Err(Status::internal(format!("the restore ended: {error}"))))
+}
+
+/// Records the beginning or the end of this Region's restore of a lost cluster. A second cluster does not count as the source,
+/// so that each of its backups needs the operator's word.
+async fn record_step(
+    handles: &Handles,
+    request: &pb::RestoreKeysRequest,
+    step: &pb::ClusterRestoreStep,
+    is_second_cluster: bool,
+) -> Result<(), Status> {
+    if handles.control.state().format_level() < FormatLevel::APPLICATIONS {
+        return Ok(());
+    }
+    let regions = step.regions.iter().map(|region| RegionName::parse(region)).collect::<Result<_, _>>();
+    let regions = regions.map_err(|error| Status::invalid_argument(format!("cluster_restore: {error}")))?;
+    let source = if is_second_cluster { ClusterKeys::default() } else { cluster_of(&header_of(request)?, request)? };
+
+    let report = ClusterRestore { source, regions, is_done: step.is_done };
+    own_entry::report(handles, RecoveryBody::ReportRestore(report)).await
+}
+
+fn header_of(request: &pb::RestoreKeysRequest) -> Result<BackupHeader, Status> {
+    decode_header(&request.header).map_err(|error| Status::invalid_argument(error.to_string()))
+}
+
+fn cluster_of(header: &BackupHeader, request: &pb::RestoreKeysRequest) -> Result<ClusterKeys, Status> {
+    let signer = request.signing_key_id.as_slice().try_into();
+    Ok(header.cluster(signer.map_err(|_length| Status::invalid_argument("signing_key_id must have 32 bytes"))?))
+}
+
+/// Returns whether the backup is of another cluster than the one that this cluster was restored from. Refuses such a backup
+/// unless the operator has asked for it.
+fn check_cluster(handles: &Handles, header: &BackupHeader, request: &pb::RestoreKeysRequest) -> Result<bool, Status> {
+    let state = handles.control.state();
+    let source = cluster_of(header, request)?;
+    let names_all_keys = !header.cluster_keys.0.is_empty();
+    let is_second = request.new_cluster && state.is_second_cluster(handles.service.region(), &source, names_all_keys);
+
+    if is_second && !request.second_cluster {
+        let [first, second] =
+            [state.restored_from(), source].map(|keys| keys.name().map(|name| name.to_string()).unwrap_or_default());
+        return Err(Status::failed_precondition(format!(
+            "this cluster was restored from the cluster {first}, and this backup is of the cluster {second}. If {first} was \
+             the wrong one, install the cluster again. To merge both, add --second-cluster, and read the plan"
+        )));
+    }
+    Ok(is_second)
 }
 
 async fn restore_content(
@@ -134,7 +188,7 @@ pub(super) fn answered(response: &pb::RestoreKeysResponse) -> Elements<'static> 
 
 /// Checks that the backup is this Region's own, and that the Region knows the present state of the cluster.
 async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Terms, Status> {
-    let header = decode_header(&request.header).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let header = header_of(request)?;
     let region = handles.service.region();
     if header.cluster_id != handles.member.cluster_id || header.region != *region {
         let text = format!("this is a backup of {} in the cluster {}", header.region, header.cluster_id);
@@ -165,6 +219,7 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         is_folder: request.is_folder,
         is_certain: true,
         new_cluster: request.new_cluster,
+        is_second_cluster: check_cluster(handles, &header, request)?,
         has_other_authority: !header.authorities.is_empty() && !is_of_installation(&header, &authorities(&handles.tls)),
         landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
         keys_only: request.keys_only,

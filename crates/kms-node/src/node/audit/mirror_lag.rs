@@ -1,13 +1,27 @@
 //! How far the mirrors of this Region's audit log are behind. The one that is furthest ahead counts.
 
+use crate::node::process::beat;
+use kms_control::ControlNode;
+use kms_core::control::{ControlBody, FormatLevel, RecoveryBody};
 use kms_files::files;
+use kms_service::ControlLog as _;
+use kms_types::RegionName;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
 
-/// An empty file that shows that a mirror has reported. Without it, a restart would hide a mirror that has died.
+/// A file that shows that the log has a mirror. Without it, a restart would hide a mirror that has died. It is empty once a
+/// mirror has reported.
 const MARK: &str = "mirrored";
+/// The content of that file while only the control log shows that the cluster has a mirror.
+const AWAITED: &[u8] = b"awaited\n";
+/// An empty file that outlasts the other one. If it is alone, an operator has given up the mirrors.
+const HAD_MARK: &str = "mirror-known";
+/// Time between two comparisons with the control log.
+const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A mirror that is further behind is taken to be down, and no removal of records waits for it.
 const FOLLOWING_LAG_MAX: Duration = Duration::from_secs(30);
@@ -19,10 +33,12 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) struct MirrorLag {
     mark: PathBuf,
-    /// `None` if no mirror has ever reported.
+    /// `None` if the log has no mirror.
     progress: Mutex<Option<Progress>>,
     /// The last record that a mirror has reported as stored.
     stored: AtomicU64,
+    /// Whether the log expects a mirror that has yet to report.
+    is_awaited: AtomicBool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,20 +54,80 @@ impl MirrorLag {
         let mark = audit_directory.join(MARK);
         Self {
             progress: Mutex::new(mark.exists().then(|| Progress::since(Instant::now()))),
+            is_awaited: AtomicBool::new(std::fs::read(&mark).is_ok_and(|content| content == AWAITED)),
             mark,
             stored: AtomicU64::new(0),
         }
     }
 
-    /// Returns the time since a mirror last had the whole log; `None` if no mirror has ever reported.
+    /// Returns the time since a mirror last had the whole log; `None` if the log has no mirror.
     pub(crate) fn lag(&self) -> Option<Duration> {
         self.progress.lock().map(|progress| progress.complete_to.elapsed())
+    }
+
+    /// Returns whether the log expects a mirror, and none has come in the time that a running one needs.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_awaited.load(Ordering::Relaxed) && self.lag().is_some_and(|lag| lag > FOLLOWING_LAG_MAX)
+    }
+
+    /// Keeps on record in the control log whether this log has a mirror, until shutdown. A log on a new disk learns from there
+    /// that it should have one.
+    pub(crate) async fn record(self: Arc<Self>, region: RegionName, control: ControlNode, shutdown: CancellationToken) {
+        let mut has_had_mark = self.mark.with_file_name(HAD_MARK).exists();
+        let rounds = async {
+            loop {
+                beat::next(RECORD_INTERVAL).await;
+                let (recorded, cluster_has_mirror) = {
+                    let state = control.state();
+                    let own = state.region(&region).filter(|_| state.format_level() >= FormatLevel::APPLICATIONS);
+                    (
+                        own.map(|entry| entry.recovery.is_mirrored),
+                        state.regions().any(|entry| entry.recovery.is_mirrored),
+                    )
+                };
+                let Some(recorded) = recorded else { continue };
+
+                if cluster_has_mirror && !has_had_mark {
+                    self.await_mirror().await;
+                }
+                let is_mirrored = self.lag().is_some();
+                if is_mirrored && !has_had_mark {
+                    has_had_mark = store(self.mark.with_file_name(HAD_MARK), &[]).await;
+                }
+
+                let report = ControlBody::Recovery(RecoveryBody::ReportMirror(is_mirrored));
+                if is_mirrored != recorded
+                    && let Err(error) = control.propose(report).await
+                {
+                    tracing::debug!(%error, "the audit log's mirror is not on record yet; this will be retried");
+                }
+            }
+        };
+        shutdown.run_until_cancelled(rounds).await;
+    }
+
+    /// Begins to count the lag of a mirror that has yet to report, unless one has.
+    async fn await_mirror(&self) {
+        {
+            let mut progress = self.progress.lock();
+            if progress.is_some() {
+                return;
+            }
+            *progress = Some(Progress::since(Instant::now()));
+            self.is_awaited.store(true, Ordering::Relaxed);
+        }
+        store(self.mark.clone(), AWAITED).await;
+        // A mirror may have reported meanwhile.
+        if !self.is_awaited.load(Ordering::Relaxed) {
+            store(self.mark.clone(), &[]).await;
+        }
     }
 
     /// Gives a running mirror the time to fetch the records up to `sequence` before they are removed. Blocks.
     pub(super) fn let_catch_up(&self, sequence: u64, continues: &dyn Fn() -> bool) {
         let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         while self.stored.load(Ordering::Relaxed) < sequence
+            && !self.is_awaited.load(Ordering::Relaxed)
             && self.lag().is_some_and(|lag| lag < FOLLOWING_LAG_MAX)
             && Instant::now() < deadline
             && continues()
@@ -67,15 +143,21 @@ impl MirrorLag {
         if stored <= head {
             self.stored.fetch_max(stored, Ordering::Relaxed);
         }
-        if is_first {
-            let mark = self.mark.clone();
-            if !matches!(tokio::task::spawn_blocking(move || files::replace(&mark, &[], 0o600)).await, Ok(Ok(()))) {
-                tracing::warn!(
-                    "cannot store that the audit log has a mirror; after a restart its absence is not reported"
-                );
-            }
+        let was_awaited = self.is_awaited.swap(false, Ordering::Relaxed);
+        if is_first || was_awaited {
+            store(self.mark.clone(), &[]).await;
         }
     }
+}
+
+/// Writes a mark, and returns whether that has succeeded.
+async fn store(mark: PathBuf, content: &'static [u8]) -> bool {
+    let written = tokio::task::spawn_blocking(move || files::replace(&mark, content, 0o600)).await;
+    let is_stored = matches!(written, Ok(Ok(())));
+    if !is_stored {
+        tracing::warn!("cannot store that the audit log has a mirror; after a restart its absence is not reported");
+    }
+    is_stored
 }
 
 impl Progress {
@@ -112,6 +194,19 @@ mod tests {
             progress.report(stored, head, at(second));
             assert_eq!(progress.complete_to, at(complete_to), "second {second}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_expected_mirror_has_a_lag_and_stays_awaited_until_it_reports() {
+        let directory = tempfile::tempdir().unwrap();
+        let is_awaited = |lag: &MirrorLag| lag.lag().map(|_| lag.is_awaited.load(Ordering::Relaxed));
+        MirrorLag::new(directory.path()).await_mirror().await;
+
+        let restarted = MirrorLag::new(directory.path());
+        assert_eq!(is_awaited(&restarted), Some(true));
+        restarted.report(1, 1).await;
+        restarted.await_mirror().await;
+        assert_eq!([&restarted, &MirrorLag::new(directory.path())].map(is_awaited), [Some(false); 2]);
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! Writes a backup file: the rows of one state, and each key's material, encrypted as they are read.
 
 use super::history::BackupHistory;
+use super::installation;
 use crate::node::audit::RegionAudit;
 use crate::node::membership::registration::Registration;
 use crate::node::process::system::SystemEntropy;
@@ -79,8 +80,8 @@ impl Snapshot {
         })
     }
 
-    /// Makes this a full backup in the folder. It covers these files, and the Region can open it if it restores itself.
-    pub(crate) fn in_folder(self, covered: Coverage, lacking: Option<Lacking>) -> Self {
+    /// Adds what the state covers. A Region that restores itself also passes what it is `lacking`, and can then open the file.
+    pub(crate) fn covering(self, covered: Coverage, lacking: Option<Lacking>) -> Self {
         let covered = if self.header.signing_key_id.is_some() { covered } else { Coverage::default() };
         Self { covered, lacking, ..self }
     }
@@ -168,7 +169,9 @@ pub(crate) fn begin(
 /// Returns the header of a backup that is made now.
 pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> BackupHeader {
     let head = source.audit.status().head;
-    let level = source.service.published().read(|_, control| control.format_level());
+    let (level, cluster_keys, regions) = source.service.published().read(|_, control| {
+        (control.format_level(), installation::cluster_keys(control), installation::regions(control))
+    });
     BackupHeader {
         cluster_id: source.cluster_id.clone(),
         region: source.service.region().clone(),
@@ -181,11 +184,9 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         region_data_key: Vec::new(),
         is_partial: false,
         lacking: Vec::new(),
-        authorities: if level >= FormatLevel::EVIDENCE {
-            super::installation::authorities(&source.tls)
-        } else {
-            Vec::new()
-        },
+        authorities: if level >= FormatLevel::EVIDENCE { installation::authorities(&source.tls) } else { Vec::new() },
         follows: 0,
+        cluster_keys,
+        regions,
     }
 }

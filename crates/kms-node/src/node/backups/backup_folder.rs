@@ -16,10 +16,10 @@ mod founding;
 mod inspector;
 pub(crate) mod keeper;
 pub(crate) mod recorder;
-pub(crate) mod reporter;
 mod self_restore;
 mod survey;
 mod upgraded_copy;
+mod writers;
 
 use super::ledger::Ledger;
 use super::positions::Reached;
@@ -33,7 +33,7 @@ use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
 use kms_proto::control_codec;
 use kms_service::PublishedState;
-use kms_store::StoreError;
+use kms_store::{Keyspace, StoreError};
 use kms_types::{KeyId, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use recorder::Recorder;
@@ -52,8 +52,6 @@ pub(crate) struct BackupFolder {
     config: BackupFolderConfig,
     recipient: BackupRecipient,
     reached: Arc<Reached>,
-    /// Asks the reporter not to wait for its next round.
-    must_report: Notify,
     published: Arc<PublishedState>,
     /// When the node has started.
     started: Timestamp,
@@ -114,8 +112,10 @@ struct Found {
     foreign: Vec<Generation>,
     /// Those of them that this installation has written.
     of_lost_cluster: Vec<Generation>,
-    /// Generations that another node has begun beside this one.
+    /// Generations that another node with this Region's keys has begun beside this one.
     of_second_writer: Vec<Generation>,
+    /// Generations that another cluster has begun after this Region.
+    of_later_cluster: Vec<Generation>,
     /// Why one of the files cannot be read.
     read_fault: Option<String>,
 }
@@ -177,7 +177,6 @@ impl BackupFolder {
             config,
             recipient,
             reached: Arc::clone(reached),
-            must_report: Notify::new(),
             published: Arc::clone(published),
             started,
             progressed: Mutex::new(Instant::now()),
@@ -215,6 +214,8 @@ impl BackupFolder {
             waits,
             foreign_generations: texts(&health.found.foreign),
             last_merge: health.last_merge,
+            second_writer_generations: [texts(&health.found.of_second_writer), texts(&health.found.of_later_cluster)]
+                .concat(),
         }
     }
 
@@ -233,6 +234,7 @@ impl BackupFolder {
             has_unmerged_files: !health.found.unrestored.is_empty(),
             has_lost_cluster: !health.found.of_lost_cluster.is_empty(),
             of_second_writer: texts(&health.found.of_second_writer),
+            of_later_cluster: texts(&health.found.of_later_cluster),
             read_fault: health.found.read_fault,
             full_backup_fault: health.full_fault,
             removal_fault: health.removal_fault,
@@ -292,7 +294,11 @@ impl BackupFolder {
     ) -> Result<(), StoreError> {
         let Health { evidence, found, .. } = self.health.borrow().clone();
         let has_all = !Evidence { is_suspect: true, ..evidence }.lacks_changes();
-        let is_needless = has_all && found.unrestored.is_empty() && found.foreign.is_empty();
+        let is_needless = has_all
+            && found.unrestored.is_empty()
+            && found.foreign.is_empty()
+            && found.of_second_writer.is_empty()
+            && found.of_later_cluster.is_empty();
         if !is_needless {
             self.ledger().set_last_merge(&merge)?;
         }
@@ -318,7 +324,8 @@ impl BackupFolder {
         let enough = health.borrow().surveys + 2;
         let is_over = |it: &Health| {
             it.surveys >= enough
-                || it.found.unrestored.len() + it.found.foreign.len() == 0 && !it.evidence.lacks_changes()
+                || it.found.unrestored.len() + it.found.foreign.len() + it.found.of_second_writer.len() == 0
+                    && !it.evidence.lacks_changes()
         };
         let _surveyed = tokio::time::timeout(self.deadline, async { health.wait_for(is_over).await.is_ok() }).await;
     }
@@ -381,6 +388,37 @@ impl BackupFolder {
     /// Returns whether the folder has every change that this store has acknowledged.
     pub(crate) fn is_current(&self) -> bool {
         self.health.borrow().phase == Phase::Current
+    }
+
+    /// Returns the generation to which this node is appending. After a fault it has none, and its last file may be ahead of the
+    /// store, as when a snapshot of the running machine was put back.
+    fn open_generation(&self) -> Option<Generation> {
+        let health = self.health.borrow();
+        health.generation.filter(|_| !matches!(health.phase, Phase::Failed(_)))
+    }
+
+    /// Returns whether the folder is current, and the store lacks nothing of it.
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_current() && !self.health.borrow().evidence.lacks_changes()
+    }
+
+    /// Counts everything that the store has now as changes of the open generation. Does nothing while the folder is closed.
+    /// Blocks.
+    pub(super) fn note_present_state(&self, now: Timestamp) -> Result<(), StoreError> {
+        let recorder = self.recorder.lock();
+        let Some(open) = recorder.as_ref() else { return Ok(()) };
+        let row = self.reached.note_change(open.file.generation.id, open.batches, now);
+        self.ledger().0.put_durably(Keyspace::Regional, &row.key, &row.value.unwrap_or_default())
+    }
+
+    /// Returns the store's positions, once the folder shows them durably too. A later store would otherwise wait for a batch
+    /// that it has. Blocks.
+    pub(super) fn settled_positions(&self) -> Positions {
+        let mut recorder = self.recorder.lock();
+        if let Some(Err(error)) = recorder.as_ref().map(|open| open.appender.append(Vec::new(), self.deadline)) {
+            self.fail(&mut recorder, error.to_string());
+        }
+        self.reached.own_changes()
     }
 
     /// Returns whether the folder does not record changes yet after the start, and has not failed either.

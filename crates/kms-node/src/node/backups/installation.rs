@@ -1,8 +1,13 @@
 //! Recognises the backups of this installation, also across a new founding, by the certificate authorities that they name.
+//! Their signing keys tell the clusters of an installation apart.
 
 use crate::tls::NodeTls;
+use kms_core::control::{CLUSTER_KEYS_MAX, ClusterKeys, ControlState, FormatLevel, RegionRole, ShortKeyId};
+use kms_crypto::SigningPublicKey;
 use kms_proto::backup_codec::BackupHeader;
+use kms_types::RegionName;
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 
 /// Returns [`BackupHeader::authorities`] for the authorities in force.
 pub(crate) fn authorities(tls: &NodeTls) -> Vec<u64> {
@@ -13,4 +18,26 @@ pub(crate) fn authorities(tls: &NodeTls) -> Vec<u64> {
 /// Returns whether a node that trusted one of these authorities has written a file.
 pub(crate) fn is_of_installation(header: &BackupHeader, authorities: &[u64]) -> bool {
     header.authorities.iter().any(|it| authorities.contains(it))
+}
+
+/// Returns [`BackupHeader::cluster_keys`]. If the cluster has too many, those of its members come first.
+pub(crate) fn cluster_keys(control: &ControlState) -> ClusterKeys {
+    if control.format_level() < FormatLevel::APPLICATIONS {
+        return ClusterKeys::default();
+    }
+    let (members, departed): (Vec<_>, Vec<_>) = control.regions().partition(|entry| entry.left_at.is_none());
+    let present = members.iter().chain(&departed).map(|entry| &entry.signing_public_key);
+    let former = members.iter().flat_map(|entry| entry.former_signing_keys.iter().rev());
+
+    let keys = present.chain(former).filter_map(|bytes| SigningPublicKey::from_bytes(bytes).ok());
+    ClusterKeys(keys.take(CLUSTER_KEYS_MAX).map(|key| ShortKeyId::of(&key.id())).collect())
+}
+
+/// Returns [`BackupHeader::regions`].
+pub(crate) fn regions(control: &ControlState) -> BTreeSet<RegionName> {
+    if control.format_level() < FormatLevel::APPLICATIONS {
+        return BTreeSet::new();
+    }
+    let holders = control.regions().filter(|entry| entry.left_at.is_none() && entry.role == RegionRole::Full);
+    holders.map(|entry| entry.region.clone()).collect()
 }

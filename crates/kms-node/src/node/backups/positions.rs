@@ -12,9 +12,9 @@ use super::ledger::{Ledger, batches_key};
 use kms_core::control::{Position, Positions};
 use kms_core::recovery::backup::{Coverage, Reach};
 use kms_proto::regional_codec::Row;
-use kms_store::{Keyspace, StoreError};
+use kms_store::{Keyspace, StoreError, WriteBatch};
 use kms_types::Timestamp;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Below every row kind of the regional codec.
 const OWN_KEY: &[u8] = &[0x0c];
@@ -25,8 +25,11 @@ pub(crate) struct Reached {
     pub(super) ledger: Ledger,
     /// The latest changes that callers have made in this store.
     own: Mutex<Positions>,
-    /// The generation of this run's changes that miss the folder. It has no files, so only a full backup covers them.
+    /// The generation of this run's changes that miss the folder, or have none. It has no files, so only a backup of the
+    /// whole state covers them.
     unfiled_generation: u64,
+    /// In a Region without a folder, the regional writer holds this from numbering a batch until it has published it.
+    batch_in_progress: Mutex<()>,
 }
 
 impl Reached {
@@ -38,7 +41,12 @@ impl Reached {
             Position { generation, batch, began: Timestamp::from_millis(began), at: Timestamp::from_millis(at) }
         });
         let ledger = Ledger(std::sync::Arc::clone(store));
-        Ok(Self { ledger, own: Mutex::new(Positions(own.collect())), unfiled_generation: random_id() })
+        Ok(Self {
+            ledger,
+            own: Mutex::new(Positions(own.collect())),
+            unfiled_generation: random_id(),
+            batch_in_progress: Mutex::default(),
+        })
     }
 
     /// Returns the positions of this store's own latest changes.
@@ -54,11 +62,31 @@ impl Reached {
         Row { key: OWN_KEY.to_vec(), value: Some(numbers.flat_map(u64::to_be_bytes).collect()) }
     }
 
-    /// Notes a change that has missed the folder. Returns the rows that the store must get with it.
-    pub(super) fn note_missed(&self, at: Timestamp) -> Vec<Row> {
+    /// Notes a change that is in no folder. Returns the rows that the store must get with it.
+    pub(crate) fn note_missed(&self, at: Timestamp) -> Vec<Row> {
         let batch = self.ledger.batches(self.unfiled_generation).ok().flatten().unwrap_or_default().saturating_add(1);
         let counted = Row { key: batches_key(self.unfiled_generation), value: Some(batch.to_be_bytes().to_vec()) };
         vec![counted, self.note_change(self.unfiled_generation, batch, at)]
+    }
+
+    /// Counts everything that a store without a folder has now as one more change; durable afterwards.
+    pub(super) fn note_unfiled_state(&self, now: Timestamp) -> Result<(), StoreError> {
+        let _between_batches = self.hold_batches();
+        let mut batch = WriteBatch::new();
+        for row in self.note_missed(now) {
+            batch.put(row.key, row.value.unwrap_or_default());
+        }
+        self.ledger.0.write_durably(Keyspace::Regional, batch)
+    }
+
+    /// Keeps a store without a folder between two batches, so that its positions and its published state agree.
+    pub(crate) fn hold_batches(&self) -> MutexGuard<'_, ()> {
+        self.batch_in_progress.lock()
+    }
+
+    /// Records the positions of a backup that an operator has restored to a Region without a folder; durable afterwards.
+    pub(crate) fn note_merged(&self, merged: Coverage, now: Timestamp) -> Result<(), StoreError> {
+        self.ledger.add_merged(&Coverage { files: Vec::new(), ..merged }, now)
     }
 
     /// Returns how far this store has come in a generation. After an error of the store it claims nothing.
@@ -85,7 +113,7 @@ impl Reached {
     }
 
     /// Returns how far this store has come in the `recorded` generations and in its own. A backup passes that on.
-    pub(super) fn in_each_generation(&self, recorded: &Positions) -> Vec<(u64, Reach)> {
+    pub(crate) fn in_each_generation(&self, recorded: &Positions) -> Vec<(u64, Reach)> {
         let own = self.own_changes();
         let others = recorded.0.iter().filter(|position| own.of(position.generation).is_none());
         let generations = others.chain(&own.0).map(|position| position.generation);
@@ -96,7 +124,7 @@ impl Reached {
     pub(crate) fn give_up(&self, recorded: &Positions, now: Timestamp) -> Result<(), StoreError> {
         let reach = |position: &Position| (position.generation, Reach { batch: position.batch, at: position.at });
         let positions = recorded.0.iter().map(reach).collect();
-        self.ledger.add_merged(&Coverage { files: Vec::new(), positions }, now)
+        self.note_merged(Coverage { files: Vec::new(), positions }, now)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::missing_material::MissingMaterial;
 use crate::config::NodeConfig;
-use crate::node::backups::backup_folder::BackupFolder;
+use crate::node::backups::reporter::Reporter;
 use crate::node::membership::write_fence::WriteFence;
 use futures::future::BoxFuture;
 use kms_control::InventoryPage;
@@ -27,7 +27,7 @@ pub(crate) struct LocalReplicas {
     pub(crate) fence: Arc<WriteFence>,
     keyring: Arc<Keyring>,
     clock: Arc<dyn Clock>,
-    folder: Option<Arc<BackupFolder>>,
+    reporter: Arc<Reporter>,
     /// Most keys of one account in this Region.
     pub(crate) keys_per_account: usize,
 }
@@ -39,10 +39,10 @@ impl LocalReplicas {
         missing: &Arc<MissingMaterial>,
         keyring: &Arc<Keyring>,
         clock: &Arc<dyn Clock>,
-        folder: Option<Arc<BackupFolder>>,
+        reporter: &Arc<Reporter>,
     ) -> Self {
         Self {
-            folder,
+            reporter: Arc::clone(reporter),
             keyring: Arc::clone(keyring),
             clock: Arc::clone(clock),
             published: Arc::clone(published),
@@ -107,14 +107,14 @@ impl kms_control::LocalReplicas for LocalReplicas {
     fn set_closed(&self, closed: bool) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.fence.set(closed).await;
-            if let Some(folder) = self.folder.as_ref().filter(|_| closed) {
-                folder.report_now(REPORT_DEADLINE).await;
+            if closed {
+                self.reporter.report_now(REPORT_DEADLINE).await;
             }
         })
     }
 
     fn prevents_founding(&self) -> bool {
-        self.folder.as_ref().is_some_and(|folder| folder.prevents_founding())
+        self.reporter.folder().is_some_and(|folder| folder.prevents_founding())
     }
 
     fn missing_material(&self) -> kms_control::MissingMaterial {

@@ -4,7 +4,7 @@
 use super::tasks::Tasks;
 use crate::config::Limits;
 use crate::listen::Stopping;
-use crate::node::backups::backup_folder::BackupFolder;
+use crate::node::backups::reporter::Reporter;
 use kms_control::ControlNode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +18,8 @@ const REPORT_DEADLINE: Duration = Duration::from_secs(1);
 /// The tasks of a node, in the order in which they are stopped.
 #[derive(Debug)]
 pub(crate) struct Running {
-    /// The backup folder, whose position is reported after the last request.
-    pub(crate) folder: Option<Arc<BackupFolder>>,
+    /// Reports the Region's position after the last request.
+    pub(crate) reporter: Arc<Reporter>,
     /// The listener of the AWS API.
     pub(crate) api: Tasks,
     /// Background work, and the operations port.
@@ -45,8 +45,8 @@ impl Running {
         if requests.is_err() || calls.is_err() {
             tracing::warn!("some requests did not end in time");
         }
-        if let Some(folder) = self.folder.as_ref().filter(|_| !has_failed) {
-            folder.report_now(REPORT_DEADLINE).await;
+        if !has_failed {
+            self.reporter.report_now(REPORT_DEADLINE).await;
         }
         control.resign().await;
         let rest = async {

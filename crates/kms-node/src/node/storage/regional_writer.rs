@@ -11,6 +11,7 @@ use crate::error::NodeError;
 use crate::node::audit::deleted_keys::DeletedKey;
 use crate::node::backups::backup_folder::BackupFolder;
 use crate::node::backups::backup_folder::recorder::Batch;
+use crate::node::backups::positions::Reached;
 use crate::node::keys::reconciler::PendingKeys;
 use kms_core::recovery::merge::stamp_time;
 use kms_core::regional::{
@@ -46,6 +47,25 @@ pub(crate) struct RegionalWriter {
     changed: watch::Sender<u64>,
     keyring: Arc<OnceLock<Arc<Keyring>>>,
     folder: Option<Arc<BackupFolder>>,
+}
+
+/// Where the writer records its changes besides the store.
+#[derive(Debug)]
+pub(crate) enum ChangeRecord {
+    /// The backup folder gets them.
+    Folder(Arc<BackupFolder>),
+    /// They are only counted, so that a later store notices their loss.
+    Count(Arc<Reached>),
+}
+
+impl ChangeRecord {
+    /// Returns the backup folder, if the Region has one.
+    pub(crate) const fn folder(&self) -> Option<&Arc<BackupFolder>> {
+        match self {
+            Self::Folder(folder) => Some(folder),
+            Self::Count(_) => None,
+        }
+    }
 }
 
 struct Submission {
@@ -87,7 +107,7 @@ impl RegionalWriter {
         published: Arc<PublishedState>,
         clock: Arc<dyn Clock>,
         pending: Arc<PendingKeys>,
-        folder: Option<Arc<BackupFolder>>,
+        record: ChangeRecord,
         failed: CancellationToken,
     ) -> anyhow::Result<Arc<Self>> {
         let (state, sequence) = (regional_rows::load(store.as_ref())?, last_sequence(store.as_ref())?);
@@ -105,9 +125,9 @@ impl RegionalWriter {
             keyring: Arc::clone(&keyring),
             pending,
         };
-        let written_to = folder.clone();
+        let folder = record.folder().cloned();
         std::thread::Builder::new().name("regional-writer".into()).spawn(move || {
-            if let Err(error) = writer.run(submissions, written_to.as_deref()) {
+            if let Err(error) = writer.run(submissions, &record) {
                 tracing::error!(%error, "the regional log stops: its store has failed");
                 failed.cancel();
             }
@@ -193,11 +213,7 @@ impl RegionalLog for RegionalWriter {
 }
 
 impl Writer {
-    fn run(
-        mut self,
-        mut submissions: mpsc::Receiver<Submission>,
-        folder: Option<&BackupFolder>,
-    ) -> Result<(), StoreError> {
+    fn run(mut self, mut submissions: mpsc::Receiver<Submission>, record: &ChangeRecord) -> Result<(), StoreError> {
         while let Some(first) = submissions.blocking_recv() {
             let mut waiting = VecDeque::from([first]);
             while waiting.len() < BATCH_MAX
@@ -206,14 +222,15 @@ impl Writer {
                 waiting.push_back(next);
             }
             while !waiting.is_empty() {
-                self.commit(&mut waiting, folder.map(BackupFolder::batch))?;
+                self.commit(&mut waiting, record)?;
             }
         }
         Ok(())
     }
 
     /// Applies, persists, publishes and answers as many waiting commands as one batch can contain.
-    fn commit(&mut self, waiting: &mut VecDeque<Submission>, mut folder: Option<Batch<'_>>) -> Result<(), StoreError> {
+    fn commit(&mut self, waiting: &mut VecDeque<Submission>, record: &ChangeRecord) -> Result<(), StoreError> {
+        let mut folder = record.folder().map(|folder| folder.batch());
         let refuses_material = folder.as_ref().is_some_and(|folder| !folder.is_open());
         let Folded { changes, corrections, has_own_change, mut rows, commands } = self.fold(waiting, refuses_material);
         if let Some(folder) = &mut folder {
@@ -229,6 +246,14 @@ impl Writer {
                 rows.extend(folder.note_own_change(self.clock.now()));
             }
         }
+        let _batch_in_progress = match record {
+            ChangeRecord::Count(reached) if has_own_change && changes.iter().any(RegionalChange::is_unshared) => {
+                let held = reached.hold_batches();
+                rows.extend(reached.note_missed(self.clock.now()));
+                Some(held)
+            }
+            ChangeRecord::Count(_) | ChangeRecord::Folder(_) => None,
+        };
         if !rows.is_empty()
             && let Err(error) = self.persist(rows)
         {

@@ -32,6 +32,16 @@ pub struct BackupFolderStatus {
     /// Absent if this store has merged nothing.
     #[prost(message, optional, tag = "43")]
     pub last_merge: ::core::option::Option<FolderMerge>,
+    /// Generations that another node has begun beside this Region's own: a clone, or a later cluster of the same name.
+    #[prost(string, repeated, tag = "60")]
+    pub second_writer_generations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Signing keys of one cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterKeys {
+    /// The first 8 bytes of each key's ID.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub short_ids: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FolderMerge {
@@ -70,6 +80,9 @@ pub struct DescribeBackupFolderResponse {
     /// For each signature of the request: whether this Region has made it, with a key that the control log has.
     #[prost(bool, repeated, tag = "2")]
     pub is_own: ::prost::alloc::vec::Vec<bool>,
+    /// The lost cluster that this one was restored from; without keys if there is none. Absent before 0.5.
+    #[prost(message, optional, tag = "60")]
+    pub restored_from: ::core::option::Option<ClusterKeys>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AmendKeysRequest {
@@ -99,6 +112,21 @@ pub struct ConfirmRestoreRequest {
     /// The operator lets an empty node found a cluster although its folder has files of this installation.
     #[prost(bool, tag = "51")]
     pub allows_founding: bool,
+    /// With `allows_founding`: the members of the new cluster. They take the place of those in node.toml.
+    #[prost(message, repeated, tag = "60")]
+    pub founders: ::prost::alloc::vec::Vec<Founder>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Founder {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(string, tag = "2")]
+    pub region: ::prost::alloc::string::String,
+    /// HOST:PORT of its gRPC services.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub witness: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MergedFile {
@@ -3415,6 +3443,14 @@ pub mod audit_server {
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptFilesRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptFilesResponse {
+    /// The kinds of file that were accepted: "principals" or "recipient". Empty if the Region had not gone back.
+    #[prost(string, repeated, tag = "1")]
+    pub kinds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMembersRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListMembersResponse {
@@ -3663,6 +3699,12 @@ pub mod members_client {
         ) -> rpc::Reply<'_, super::ListFingerprintsResponse> {
             self.0.unary("/meridian.cluster.v1.Members/ListFingerprints", request)
         }
+        pub fn accept_files(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcceptFilesRequest>,
+        ) -> rpc::Reply<'_, super::AcceptFilesResponse> {
+            self.0.unary("/meridian.cluster.v1.Members/AcceptFiles", request)
+        }
         pub fn add_member(
             &mut self,
             request: impl tonic::IntoRequest<super::AddMemberRequest>,
@@ -3707,6 +3749,10 @@ pub mod members_server {
             &self,
             request: tonic::Request<super::ListFingerprintsRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListFingerprintsResponse>>> + Send;
+        fn accept_files(
+            &self,
+            request: tonic::Request<super::AcceptFilesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::AcceptFilesResponse>>> + Send;
         fn add_member(
             &self,
             request: tonic::Request<super::AddMemberRequest>,
@@ -3738,6 +3784,9 @@ pub mod members_server {
                 }
                 "/meridian.cluster.v1.Members/ListFingerprints" => {
                     call.unary(it, |it, request| Box::pin(it.list_fingerprints(request)))
+                }
+                "/meridian.cluster.v1.Members/AcceptFiles" => {
+                    call.unary(it, |it, request| Box::pin(it.accept_files(request)))
                 }
                 "/meridian.cluster.v1.Members/AddMember" => {
                     call.unary(it, |it, request| Box::pin(it.add_member(request)))
@@ -3847,6 +3896,22 @@ pub struct RestoreKeysRequest {
     /// Tombstones (meridian.state.v1.BackupRemovals). They are merged after `shared`, and before the keys.
     #[prost(bytes = "vec", optional, tag = "40")]
     pub removals: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    /// With `new_cluster`: the operator merges this backup although the cluster was restored from another one.
+    #[prost(bool, tag = "60")]
+    pub second_cluster: bool,
+    /// With `new_cluster`: RestoreKeys records this after everything else in the request.
+    #[prost(message, optional, tag = "61")]
+    pub cluster_restore: ::core::option::Option<ClusterRestoreStep>,
+}
+/// The beginning or the end of a Region's restore of a lost cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterRestoreStep {
+    /// The Regions that had keys in that cluster. Each is `incomplete` until its own restore has ended.
+    #[prost(string, repeated, tag = "1")]
+    pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Everything of this Region has returned.
+    #[prost(bool, tag = "2")]
+    pub is_done: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LostImport {
@@ -3982,6 +4047,9 @@ pub struct RestoredKey {
     /// The backup is older than the Region's tombstones, so its aliases and grants are skipped.
     #[prost(bool, tag = "44")]
     pub is_outdated: bool,
+    /// Imported material that the Region has and the restore deletes, because the backup has its deletion.
+    #[prost(string, repeated, tag = "60")]
+    pub deleted_material_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a restore does with a user, a role, an access key or the residency rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -499,6 +499,9 @@ pub struct ProbeResponse {
     /// The node's backup folder has files of this installation, or has not been read yet. No cluster may be founded then.
     #[prost(bool, tag = "55")]
     pub prevents_founding: bool,
+    /// Drawn at the start of the node, which sends it with every call in the header `meridian-process`. Absent before 0.5.
+    #[prost(fixed64, optional, tag = "60")]
+    pub process_id: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchStateRequest {

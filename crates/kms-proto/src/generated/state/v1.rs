@@ -195,7 +195,7 @@ pub struct Replicas {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51, 60")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51, 60, 61, 62")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -230,7 +230,26 @@ pub mod recovery_command {
         /// Needs format level 10.
         #[prost(message, tag = "60")]
         ReturnDisableOrder(super::ReturnDisableOrder),
+        /// Needs format level 10.
+        #[prost(message, tag = "61")]
+        ReportRestore(super::ClusterRestore),
+        /// Whether the proposing Region's audit log has a mirror. Needs format level 10.
+        #[prost(bool, tag = "62")]
+        ReportMirror(bool),
     }
+}
+/// What one Region has restored of a lost cluster.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterRestore {
+    /// The first 8 bytes of the IDs of that cluster's signing keys, ascending.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub source_keys: ::prost::alloc::vec::Vec<u64>,
+    /// The Regions that had keys there, ascending.
+    #[prost(string, repeated, tag = "2")]
+    pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Region's own restore is complete, or an operator has given it up.
+    #[prost(bool, tag = "3")]
+    pub is_done: bool,
 }
 /// An order to disable a key that the proposing Region has applied, and that the control log has lost.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1242,6 +1261,12 @@ pub struct RegionRecovery {
     /// Oldest first. Needs format level 9.
     #[prost(message, repeated, tag = "51")]
     pub positions: ::prost::alloc::vec::Vec<RegionPosition>,
+    /// Absent while empty. Needs format level 10.
+    #[prost(message, optional, tag = "60")]
+    pub cluster_restore: ::core::option::Option<ClusterRestore>,
+    /// Needs format level 10.
+    #[prost(bool, tag = "61")]
+    pub is_mirrored: bool,
 }
 /// Keys that await an operator's confirmation. Nothing is sealed to the one, and signatures of the other are invalid.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2370,6 +2395,12 @@ pub struct BackupHeader {
     /// In a folder, from format level 9 on: the ID of the newest generation that was there when the node began this one.
     #[prost(fixed64, tag = "51")]
     pub follows: u64,
+    /// From format level 10 on: the first 8 bytes of the ID of each present and former signing key in the cluster, ascending.
+    #[prost(fixed64, repeated, tag = "60")]
+    pub cluster_keys: ::prost::alloc::vec::Vec<u64>,
+    /// From format level 10 on: the Regions that may hold keys, ascending.
+    #[prost(string, repeated, tag = "61")]
+    pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A generation of a backup folder whose contents a store did not have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

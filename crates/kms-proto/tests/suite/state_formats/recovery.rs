@@ -74,6 +74,7 @@ fn line(signing_public_key: Vec<u8>, fingerprints: Fingerprints) -> ControlChang
             store_lost_at: Some(at(4)),
             fingerprints,
             positions: Positions::default(),
+            ..RegionRecovery::default()
         },
         left_at: None,
     }))
@@ -152,7 +153,15 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
         positions().prop_map(Positions),
     )
         .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions)| {
-            RegionRecovery { wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions }
+            RegionRecovery {
+                wrapped_keys,
+                former_wrapped_keys,
+                unconfirmed,
+                store_lost_at,
+                fingerprints,
+                positions,
+                ..Default::default()
+            }
         })
 }
 

@@ -86,6 +86,8 @@ mod tests {
             lacking: Vec::new(),
             authorities: Vec::new(),
             follows: 0,
+            cluster_keys: Default::default(),
+            regions: Default::default(),
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1
     }

@@ -25,8 +25,16 @@ pub(super) fn print(plan: &Plan, done: Option<&Findings>, format: Format) -> any
     }
     output::line(format_args!("Backup of {} of {}.", plan.region, time(plan.written_at.millis())));
     let folder = plan.folder.iter().flat_map(|folder| folder_lines(folder, plan.written_at));
+    let absent = plan.absent_regions.iter().map(|region| {
+        format!("The lost cluster also had {region}, which this one lacks. Add it with `meridian region add`, and restore it")
+    });
     let nothing = (!found.has_work()).then(|| format!("Nothing {}", if done { "was restored" } else { "to restore" }));
-    lines(found, done).into_iter().chain(folder).chain(nothing).for_each(|line| output::line(format_args!("{line}.")));
+    lines(found, done)
+        .into_iter()
+        .chain(folder)
+        .chain(absent)
+        .chain(nothing)
+        .for_each(|line| output::line(format_args!("{line}.")));
     // A report in this format follows its plan.
     let mut revocable = revocable(plan, found).into_iter().filter(|(.., names)| !done && !names.is_empty()).peekable();
     if revocable.peek().is_some() {
@@ -52,6 +60,10 @@ fn folder_lines(folder: &FolderFacts, written_at: Timestamp) -> Vec<String> {
     let unread =
         folder.damage.iter().chain(&folder.locked).map(|why| format!("{why}. Keys and revocations may be missing"));
     let lists = [
+        (
+            &folder.of_second_writer,
+            "of them were written by another node, and are merged too. If that was a clone or a test, do not continue",
+        ),
         (&folder.foreign, "generations are of another cluster and are skipped"),
         (&folder.destroyed, "keys were destroyed and are skipped; --destroyed restores a single-Region key"),
     ];
@@ -70,7 +82,11 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
     };
     let items = |fate| found.items(fate).cloned().collect::<Names>();
     add(&found.returning, NAMED_MAX, &format!("keys {return_}"));
-    add(&found.completing, NAMED_MAX, "keys exist, and get what they lack");
+    add(
+        &found.completing.difference(&found.replaced).cloned().collect(),
+        NAMED_MAX,
+        "keys exist, and get what they lack",
+    );
     add(&found.with_materials, NAMED_MAX, &format!("keys get {} versions of key material", found.materials));
     add(&found.existing, NAMED_MAX, "keys exist and stay as they are");
     add(
@@ -80,6 +96,8 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
     );
     add(&found.enabled, CHECKED_MAX, "of them are enabled again");
     add(&found.other_policy, CHECKED_MAX, "of them get another key policy");
+    // Every version is named, because nothing may bring it back.
+    add(&found.deleted_materials, usize::MAX, "versions of imported key material are DELETED, as in this backup");
     add(&found.destroyed, NAMED_MAX, "keys were destroyed after the backup and are skipped");
     add(
         &found.left,
@@ -179,6 +197,7 @@ fn to_json(plan: &Plan, found: &Findings) -> Value {
         json!({
             "generations": folder.generations,
             "foreign_generations": folder.foreign,
+            "second_writer_generations": folder.of_second_writer,
             "last_written_at": time(plan.written_at.millis()),
             "damage": folder.damage,
             "files_for_other_recipient": folder.locked,
@@ -206,6 +225,8 @@ fn to_json(plan: &Plan, found: &Findings) -> Value {
         "keys_to_import_elsewhere": found.others_must_import,
         "keys_with_imports_left_out": found.imports_left_out,
         "keys_with_deleted_imports": [],
+        "deleted_materials": found.deleted_materials,
+        "absent_regions": plan.absent_regions.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "keys_from_outdated_backup": found.outdated,
         "forbidden_keys": found.forbidden.iter().map(|(key_id, rule)| json!({ "key_id": key_id, "rule": rule }))
             .collect::<Vec<_>>(),

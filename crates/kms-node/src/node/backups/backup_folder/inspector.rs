@@ -2,13 +2,13 @@
 
 use super::self_restore::{self, Pass};
 use super::survey::{Standing, Survey};
+use super::writers::{History, Writer};
 use super::{BackupFolder, Found, Health, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::BackupSource;
 use crate::node::backups::installation;
-use crate::node::backups::ledger::{Ledger, Reaction};
+use crate::node::backups::ledger::Reaction;
 use crate::node::membership::catch_up::CaughtUp;
-use crate::signatures::RegionKeys;
 use kms_audit::ServiceEvent;
 use kms_backup::{Generation, RegionFiles};
 use kms_core::recovery::backup::Coverage;
@@ -86,24 +86,29 @@ impl Inspector {
         let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
         let before = folder.health.borrow().clone();
         let (ledger, authorities) = (folder.ledger(), installation::authorities(&source.tls));
-        let survey = Survey::take(files, ledger, before.generation)?;
+        let survey = Survey::take(files, ledger, folder.open_generation())?;
+        let control = source.control.state();
+        let history = History {
+            region: &files.region,
+            control: &control,
+            ledger,
+            present: before.generation,
+            authorities: &authorities,
+        };
         let (mut found, mut mergeable) =
             (Found { read_fault: survey.read_fault(files), ..Found::default() }, BTreeMap::new());
         for (generation, bytes) in survey.lacking() {
             let header = self.header(files, &survey, generation);
             let suspect = || ledger.react_once(Reaction::Wait, generation, bytes, || Ok(folder.suspect()?));
-            let is_foreign = |key| !RegionKeys::of(&source.control.state()).has(&files.region, &key);
-            if header.and_then(|header| header.signing_key_id).is_some_and(is_foreign) {
-                found.foreign.push(generation);
-                if header.is_some_and(|it| installation::is_of_installation(it, &authorities)) {
-                    found.of_lost_cluster.push(generation);
-                    suspect()?;
+            match history.writer_of(generation, header)? {
+                Writer::ThisRegion => {}
+                other => {
+                    if other == Writer::LostCluster {
+                        suspect()?;
+                    }
+                    found.add(generation, other);
+                    continue;
                 }
-                continue;
-            }
-            if is_of_second_writer(ledger, (generation, header), before.generation)? {
-                found.of_second_writer.push(generation);
-                continue;
             }
             let is_mergeable = folder.config.self_restore && header.is_some_and(|it| self_restore::is_own(&source, it));
             // A generation without a readable header may be this Region's.
@@ -115,8 +120,9 @@ impl Inspector {
                 self.hold_dates()
             })?;
             mergeable.extend(is_mergeable.then_some((generation, bytes)));
-            found.unrestored.push(generation);
+            found.add(generation, Writer::ThisRegion);
         }
+        drop(control);
         if before.surveys == 0 {
             self.check_same_folder(&survey)?;
         }
@@ -138,7 +144,8 @@ impl Inspector {
     fn evidence(&mut self, files: &RegionFiles, survey: &Survey, found: &Found) -> FolderEvidence {
         let Health { generation: present, has_merged, .. } = *self.folder.health.borrow();
         let all = survey.0.iter().map(|it| it.file.generation);
-        let mut earlier = all.filter(|it| Some(*it) != present && !found.foreign.contains(it));
+        let mut earlier = all
+            .filter(|it| Some(*it) != present && !found.foreign.contains(it) && !found.of_later_cluster.contains(it));
         let has_earlier_files =
             has_merged || earlier.any(|it| self.header(files, survey, it).is_some_and(|it| !it.is_partial));
         let unmerged = [found.unrestored.as_slice(), &found.of_lost_cluster].concat();
@@ -252,23 +259,19 @@ impl Inspector {
     }
 }
 
-/// Returns whether another node has begun a generation after this run's `present` one, or after another such generation. That
-/// node ran beside this one, so its changes are not the lost past of this store.
-fn is_of_second_writer(
-    ledger: &Ledger,
-    (generation, header): (Generation, Option<&BackupHeader>),
-    present: Option<Generation>,
-) -> anyhow::Result<bool> {
-    if ledger.is_of_second_writer(generation.id)? {
-        return Ok(true);
+impl Found {
+    fn add(&mut self, generation: Generation, writer: Writer) {
+        match writer {
+            Writer::ThisRegion => self.unrestored.push(generation),
+            Writer::SecondNode => self.of_second_writer.push(generation),
+            Writer::LaterCluster => self.of_later_cluster.push(generation),
+            Writer::EarlierCluster => self.foreign.push(generation),
+            Writer::LostCluster => {
+                self.foreign.push(generation);
+                self.of_lost_cluster.push(generation);
+            }
+        }
     }
-    let Some(follows) = header.map(|it| it.follows) else { return Ok(false) };
-    let is_second = present.is_some_and(|it| it.id == follows) || ledger.is_of_second_writer(follows)?;
-    if is_second {
-        tracing::error!(%generation, "another node writes to this Region's backup folder; its files are not merged");
-        ledger.note_second_writer(generation.id)?;
-    }
-    Ok(is_second)
 }
 
 /// Returns whether the Region may have written a file since it joined this cluster. An earlier file has keys that an operator

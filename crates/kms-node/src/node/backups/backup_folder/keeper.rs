@@ -22,6 +22,8 @@ use kms_core::recovery::backup::{Coverage, Reach};
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
+use kms_types::RegionName;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -55,6 +57,8 @@ struct Keeper {
     next_id: u64,
     /// The authorities in force at the last check.
     authorities: Vec<u64>,
+    /// The Regions of the cluster at the last check.
+    regions: BTreeSet<RegionName>,
     /// [`BackupHeader::follows`] of the next file.
     follows: u64,
     /// The full backup of the open file of changes.
@@ -101,6 +105,7 @@ pub(crate) fn start(
         runtime: Handle::current(),
         next_id: random_id(),
         authorities: Vec::new(),
+        regions: BTreeSet::new(),
         follows: 0,
         full: None,
     };
@@ -127,12 +132,11 @@ impl Keeper {
         self.folder.update(|health| health.enter(Phase::Opening));
         let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
-            // The newest file must name the authority in force.
-            let authorities = installation::authorities(&source.tls);
-            if std::mem::replace(&mut self.authorities, authorities) != self.authorities {
-                self.folder.replaced();
-            }
+            self.follow_installation();
+            let written = self.folder.open_generation();
             match self.inspector.inspect(&self.files) {
+                // The survey took the open file for this store's own, and the file has failed since.
+                Ok(_) if written != self.folder.open_generation() => continue,
                 Err(error) => self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}")),
                 Ok(survey) if Instant::now() >= not_before && self.is_due() => {
                     let began = Instant::now();
@@ -147,6 +151,17 @@ impl Keeper {
             while paused.elapsed() < PAUSE && is_asked() == was_asked {
                 std::thread::sleep(PAUSE / 10);
             }
+        }
+    }
+
+    /// Asks for a new file if the newest one does not name the authorities and the Regions of today.
+    fn follow_installation(&mut self) {
+        let authorities = installation::authorities(&self.source.tls);
+        let regions = installation::regions(&self.source.control.state());
+        if authorities != self.authorities || regions != self.regions {
+            self.authorities = authorities;
+            self.regions = regions;
+            self.folder.replaced();
         }
     }
 
@@ -189,7 +204,7 @@ impl Keeper {
         let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
         let covered = Coverage { files: covered.map(|it| (self.files.name(it.file), it.bytes)).collect(), positions };
         snapshot.header = self.marked(snapshot.header);
-        let snapshot = snapshot.in_folder(covered, self.lacking(&survey));
+        let snapshot = snapshot.covering(covered, self.lacking(&survey));
         let written = self.write_full(file, snapshot).and_then(|bytes| {
             self.source.history.record(taken_at)?;
             Ok(Full { file, bytes, made: Instant::now() })
