@@ -23,8 +23,8 @@ pub use environment::{runtime_directory, system_authorities};
 pub(crate) use node_toml::OldPieces;
 pub use node_toml::{
     ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, KEEP_BYTES, KEEP_DAYS,
-    Limits, LogConfig, LogFormat, NodeConfig, Peer, RaftConfig, RateQuotas, RootKeyProvider, TelemetryConfig, TokenKey,
-    XksConfig, is_otlp_endpoint, parse_duration, parse_quota,
+    Limits, LogConfig, LogFormat, MemoryKey, NodeConfig, Peer, RaftConfig, RateQuotas, RootKeyProvider,
+    TelemetryConfig, TokenKey, XksConfig, is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub use principals::{NO_PRINCIPALS, Principal, load_principals, parse_principals, principals_fingerprint};
 pub use private_file::read_private_text;

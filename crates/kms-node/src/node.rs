@@ -21,6 +21,7 @@ pub mod reload;
 mod settling;
 mod storage;
 pub(crate) mod traces;
+pub mod trial;
 mod verdict;
 
 use crate::config::{NodeConfig, XksConfig};
@@ -144,14 +145,7 @@ async fn serve(
     let mut api = Tasks::on(callers.handle().clone(), &deaths);
     let mut grpc = Tasks::new(&deaths);
     let stop = tasks.stop_token();
-    background::start_for_keys(&mut tasks, &handles);
-    background::start_registrar(&mut tasks, &handles, &parts.store, parts.entropy);
-    background::start_for_backups(&mut tasks, &handles, &parts.regional)?;
-    let signed = parts.own_log.signed();
-    background::start_for_audit(&mut tasks, config, &handles, &parts.store, parts.own_log)?;
-    background::start_clock_watch(&mut tasks, config, &handles, &parts.store, parts.clock);
-    background::start_catch_up(&mut tasks, config, &handles, signed);
-    tasks.spawn_finite("settling", settling::run(Arc::clone(&handles), stop.clone()));
+    background::start(&mut tasks, config, &handles, parts.for_tasks)?;
     tasks.spawn("operations port", ops::serve(ops_listener, Arc::clone(&handles), stop.clone()));
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
@@ -223,13 +217,9 @@ enum Purpose {
 }
 
 struct Parts {
-    store: Arc<dyn Store>,
-    regional: Arc<dyn kms_service::RegionalLog>,
-    entropy: Arc<dyn kms_crypto::Entropy>,
-    clock: Arc<SystemClock>,
+    for_tasks: background::TaskParts,
     role: RegionRole,
     handles: Handles,
-    own_log: OwnLog,
     api: Arc<api::Front>,
     counted: CountedRequests,
 }
@@ -378,7 +368,8 @@ async fn build(
         caught_up: Arc::default(),
         store_trouble,
     };
-    Ok(Parts { store, regional, entropy, clock: system_clock, role, handles, own_log, api, counted })
+    let for_tasks = background::TaskParts { store, regional, entropy, clock: system_clock, own_log };
+    Ok(Parts { for_tasks, role, handles, api, counted })
 }
 
 fn ports(

@@ -233,7 +233,7 @@ impl Service {
         &self.unresolved
     }
 
-    pub(crate) fn keyring(&self) -> &Arc<Keyring> {
+    pub fn keyring(&self) -> &Arc<Keyring> {
         &self.keyring
     }
 

@@ -44,7 +44,7 @@ pub use log::{LogConfig, LogFormat};
 pub use peer::Peer;
 pub use quotas::{RateQuotas, parse_quota};
 pub use raft::RaftConfig;
-pub use root_key::{RootKeyProvider, TokenKey};
+pub use root_key::{MemoryKey, RootKeyProvider, TokenKey};
 pub use telemetry::{TelemetryConfig, is_otlp_endpoint};
 pub use xks::XksConfig;
 

@@ -56,7 +56,7 @@ impl RootKeyProvider {
         match self {
             Self::File(path) => read_root_key(path).map(drop),
             Self::Passphrase { passphrase_file } => read_passphrase(passphrase_file).map(drop),
-            Self::Withheld => Ok(()),
+            Self::Withheld | Self::Memory(_) => Ok(()),
             Self::Token(key) => token::read_pin(key).map(drop),
         }
     }
@@ -65,7 +65,9 @@ impl RootKeyProvider {
     pub(crate) fn mistakes(&self) -> Vec<RootKeyError> {
         match self {
             Self::Token(key) => token::mistakes(key),
-            Self::File(_) | Self::Passphrase { .. } | Self::Withheld => self.check().err().into_iter().collect(),
+            Self::File(_) | Self::Passphrase { .. } | Self::Withheld | Self::Memory(_) => {
+                self.check().err().into_iter().collect()
+            }
         }
     }
 
@@ -79,9 +81,10 @@ impl RootKeyProvider {
                 Ok(Some(RootKey::from_passphrase(passphrase.as_bytes(), salt, PassphraseParams::default())?))
             }
             (Self::Token(key), None) => token::derive(key).map(Some),
-            (Self::File(_) | Self::Token(_), Some(_)) | (Self::Passphrase { .. }, None) | (Self::Withheld, _) => {
-                Ok(None)
-            }
+            (Self::Memory(key), None) => Ok(RootKey::from_file_text(&key.0.expose_for_file())),
+            (Self::File(_) | Self::Token(_) | Self::Memory(_), Some(_))
+            | (Self::Passphrase { .. }, None)
+            | (Self::Withheld, _) => Ok(None),
         }
     }
 
@@ -91,6 +94,7 @@ impl RootKeyProvider {
             Self::File(_) | Self::Withheld => "file",
             Self::Passphrase { .. } => "passphrase",
             Self::Token(_) => "pkcs11",
+            Self::Memory(_) => "memory",
         }
     }
 
@@ -106,6 +110,7 @@ impl RootKeyProvider {
             Self::File(path) => format!("the root key in {}", path.display()),
             Self::Passphrase { passphrase_file } => format!("the passphrase in {}", passphrase_file.display()),
             Self::Withheld => "the root key in a credential".to_owned(),
+            Self::Memory(_) => "the root key in memory".to_owned(),
             Self::Token(key) => format!("the key {} of the PKCS #11 token {}", key.key, key.token),
         }
     }
@@ -116,7 +121,7 @@ impl RootKeyProvider {
             Self::File(_) | Self::Token(_) if store_has_salt => {
                 "; the store has been opened with a passphrase, so perhaps root_key.passphrase_file is to be named instead"
             }
-            Self::File(_) | Self::Token(_) | Self::Withheld => "",
+            Self::File(_) | Self::Token(_) | Self::Withheld | Self::Memory(_) => "",
             Self::Passphrase { passphrase_file } => match read_passphrase(passphrase_file) {
                 Ok(text) if text.starts_with('\u{feff}') => {
                     "; the file begins with a byte-order mark, which counts as a part of the passphrase"

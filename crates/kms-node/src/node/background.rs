@@ -26,8 +26,40 @@ use std::sync::Arc;
 /// A Region that starts waits this many of its longest election timeouts for a leader before it is ready without one.
 const CATCH_UP_ELECTIONS: u32 = 3;
 
+/// The parts of a node that only its background tasks use.
+pub(super) struct TaskParts {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) regional: Arc<dyn RegionalLog>,
+    pub(super) entropy: Arc<dyn Entropy>,
+    pub(super) clock: Arc<SystemClock>,
+    pub(super) own_log: OwnLog,
+}
+
+/// Starts the tasks that every node has.
+///
+/// # Errors
+/// Fails when the store does, or when no thread can be started.
+pub(super) fn start(
+    tasks: &mut Tasks,
+    config: &NodeConfig,
+    handles: &Arc<Handles>,
+    parts: TaskParts,
+) -> anyhow::Result<()> {
+    let TaskParts { store, regional, entropy, clock, own_log } = parts;
+    let signed = own_log.signed();
+
+    start_for_keys(tasks, handles);
+    start_registrar(tasks, handles, &store, entropy);
+    start_for_backups(tasks, handles, &regional)?;
+    start_for_audit(tasks, config, handles, &store, own_log)?;
+    start_clock_watch(tasks, config, handles, &store, clock);
+    start_catch_up(tasks, config, handles, signed);
+    tasks.spawn_finite("settling", super::settling::run(Arc::clone(handles), tasks.stop_token()));
+    Ok(())
+}
+
 /// Starts the work on callers' keys and on the Region's own.
-pub(super) fn start_for_keys(tasks: &mut Tasks, handles: &Handles) {
+fn start_for_keys(tasks: &mut Tasks, handles: &Handles) {
     let (Handles { keys, hierarchy, audit, .. }, stop) = (handles, tasks.stop_token());
     let service = || Arc::clone(&handles.service);
     let (pending, missing) = (Arc::clone(&keys.pending), Arc::clone(&keys.missing));
@@ -50,11 +82,7 @@ pub(super) fn start_for_keys(tasks: &mut Tasks, handles: &Handles) {
 ///
 /// # Errors
 /// Fails when no thread can be started.
-pub(super) fn start_for_backups(
-    tasks: &mut Tasks,
-    handles: &Handles,
-    regional: &Arc<dyn RegionalLog>,
-) -> std::io::Result<()> {
+fn start_for_backups(tasks: &mut Tasks, handles: &Handles, regional: &Arc<dyn RegionalLog>) -> std::io::Result<()> {
     let reporter = Arc::clone(&handles.backups.reporter);
     tasks.spawn("positions", reporter.run(handles.control.clone(), Arc::clone(&handles.clock), tasks.stop_token()));
 
@@ -67,7 +95,7 @@ pub(super) fn start_for_backups(
 }
 
 /// Starts the task that keeps this Region's entry in the list of Regions.
-pub(super) fn start_registrar(tasks: &mut Tasks, handles: &Handles, store: &Arc<dyn Store>, entropy: Arc<dyn Entropy>) {
+fn start_registrar(tasks: &mut Tasks, handles: &Handles, store: &Arc<dyn Store>, entropy: Arc<dyn Entropy>) {
     let (Handles { service, control, member, keys, backups, .. }, stop) = (handles, tasks.stop_token());
     let registrar = Registrar::new(RegistrarParts {
         store: Arc::clone(store),
@@ -85,12 +113,7 @@ pub(super) fn start_registrar(tasks: &mut Tasks, handles: &Handles, store: &Arc<
 }
 
 /// Catches up with the control log and reviews the store. `signed` is [`OwnLog::signed`].
-pub(super) fn start_catch_up(
-    tasks: &mut Tasks,
-    config: &NodeConfig,
-    handles: &Handles,
-    signed: Option<Vec<AuditHead>>,
-) {
+fn start_catch_up(tasks: &mut Tasks, config: &NodeConfig, handles: &Handles, signed: Option<Vec<AuditHead>>) {
     let (Handles { service, control, member, keys, backups, .. }, stop) = (handles, tasks.stop_token());
     let parts = ReviewParts {
         service: Arc::clone(service),
@@ -107,7 +130,7 @@ pub(super) fn start_catch_up(
 ///
 /// # Errors
 /// Fails when the store does.
-pub(super) fn start_for_audit(
+fn start_for_audit(
     tasks: &mut Tasks,
     config: &NodeConfig,
     handles: &Handles,
@@ -150,7 +173,7 @@ pub(super) fn start_for_audit(
 }
 
 /// Starts the comparison of this Region's clocks with those of the others.
-pub(super) fn start_clock_watch(
+fn start_clock_watch(
     tasks: &mut Tasks,
     config: &NodeConfig,
     handles: &Handles,

@@ -1,6 +1,7 @@
 //! `meridian restore`: checks a backup without a cluster, and brings back what a Region has lost.
 
 mod show;
+mod trial;
 mod verify;
 
 use super::cluster::ClusterArgs;
@@ -30,6 +31,7 @@ const READS_MAX: usize = 5;
 #[command(after_help = "\
 Examples:
   meridian restore us-east-1.backup --identity identity.key --verify        needs no cluster
+  meridian restore /mnt/backup --identity identity.key --test               a safe restore test
   meridian restore us-east-1.backup --identity identity.key --to us-east-1  shows a plan, then asks
   meridian restore /mnt/backup --identity identity.key --to us-east-1       from a backup folder
 
@@ -50,8 +52,12 @@ pub(crate) struct RestoreArgs {
     /// Read the whole file and report what it has, or the first damage. Changes nothing.
     #[arg(long, conflicts_with_all = ["to", "keys_only", "destroyed", "new_cluster", "yes"])]
     verify: bool,
-    /// Region from which the backup is.
-    #[arg(long, value_name = "REGION", required_unless_present = "verify")]
+    /// Restore into a throwaway cluster inside this process, use each key once, and report what came back. Only reads the
+    /// backup, calls no cluster, and leaves nothing behind.
+    #[arg(long, conflicts_with_all = ["verify", "keys_only", "destroyed", "new_cluster", "same_replica", "replicated_again", "prefer"])]
+    test: bool,
+    /// Region from which the backup is. With --test: test only this Region of a folder.
+    #[arg(long, value_name = "REGION", required_unless_present_any = ["verify", "test"])]
     to: Option<String>,
     /// Restore single-Region keys only, without aliases and grants.
     #[arg(long)]
@@ -105,6 +111,9 @@ enum Side {
 pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let options = options(&args)?;
     let identity = read_identity(&args.identity)?;
+    if args.test {
+        return trial::run(&args, &identity);
+    }
     let Some(to) = &args.to else {
         return if args.file.is_dir() {
             verify_folder(&args, &identity)
@@ -169,8 +178,8 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
 fn options(args: &RestoreArgs) -> Result<Options, Failure> {
     let answers = Answer::by_key(args.same_replica.iter().copied(), &args.replicated_again)
         .map_err(|key_id| Failure::usage(format!("name {key_id} once, with --same-replica or --replicated-again")))?;
-    if args.source_cluster.is_some() && !args.new_cluster {
-        return Err(Failure::usage("--source-cluster needs --new-cluster"));
+    if args.source_cluster.is_some() && !args.new_cluster && !args.test {
+        return Err(Failure::usage("--source-cluster needs --new-cluster or --test"));
     }
     let brought_back = args.destroyed.iter().copied().collect();
     let preference = args.prefer.map(|side| match side {

@@ -33,7 +33,21 @@ pub enum RootKeyProvider {
     Token(TokenKey),
     /// Only in a check: a credential that systemd gives to the service, and that this process cannot read.
     Withheld,
+    /// Only in a restore test: a key that ends with this process.
+    Memory(MemoryKey),
 }
+
+/// A root key that is stored nowhere. Data that it wraps is unreadable once the process has ended.
+#[derive(Clone, Debug)]
+pub struct MemoryKey(pub(crate) std::sync::Arc<kms_crypto::RootKey>);
+
+impl PartialEq for MemoryKey {
+    fn eq(&self, other: &Self) -> bool {
+        std::sync::Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for MemoryKey {}
 
 /// A secret key in a PKCS #11 token, from which the token derives the root key.
 #[derive(Clone, Debug, PartialEq, Eq)]
