@@ -47,6 +47,8 @@
         <nvpair id="meridian-backup-fstype" name="fstype" value="ext4"/>
       </instance_attributes>
       <meta_attributes id="meridian-backup-options">
+        <!-- After one failed mount the node starts without it, whatever the cluster's start-failure-is-fatal says. -->
+        <nvpair id="meridian-backup-attempts" name="migration-threshold" value="1"/>
         <nvpair id="meridian-backup-forget" name="failure-timeout" value="1min"/>
       </meta_attributes>
       <operations>

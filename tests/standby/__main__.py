@@ -6,6 +6,7 @@ import sys
 # Without a user namespace, because the parts mount block images and change the user.
 ALONE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 PARTS = {
+    "scheduler": ([], "scheduler"),
     "shipper": (ALONE, "shipper"),
     "frozen": (ALONE, "frozen"),
     "one": ([], "takeover 1"),
