@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 29] = [
+const OURS: [(&str, &[&str]); 30] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -22,7 +22,8 @@ const OURS: [(&str, &[&str]); 29] = [
     ("kms-store", &[]),
     ("kms-http", &[]),
     ("kms-files", &[]),
-    ("kms-tls", &["kms-files", "kms-types"]),
+    ("kms-platform", &[]),
+    ("kms-tls", &["kms-files", "kms-platform", "kms-types"]),
     ("kms-audit", &["kms-types"]),
     ("kms-figures", &["kms-types"]),
     ("kms-proto", &["kms-core", "kms-types"]),
@@ -45,6 +46,7 @@ const OURS: [(&str, &[&str]); 29] = [
             "kms-figures",
             "kms-files",
             "kms-http",
+            "kms-platform",
             "kms-policy",
             "kms-proto",
             "kms-service",
@@ -98,6 +100,7 @@ const OURS: [(&str, &[&str]); 29] = [
     (
         "kms-dev",
         &[
+            "kms-agent",
             "kms-aws",
             "kms-client",
             "kms-core",
@@ -139,7 +142,7 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
 ];
 
 /// Libraries that only these crates may import, including their tests.
-const OWNERS: [(&str, &[&str]); 22] = [
+const OWNERS: [(&str, &[&str]); 23] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
     ("rustls", &["kms-drill", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
@@ -189,6 +192,7 @@ const OWNERS: [(&str, &[&str]); 22] = [
             "meridian-tests",
         ],
     ),
+    ("serde-saphyr", &["kms-dev"]),
     ("flate2", &["kms-audit"]),
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),
@@ -246,6 +250,15 @@ fn found<'a>(edges: &'a [Edge], ours: &BTreeSet<&str>, dev: bool) -> BTreeMap<&'
         found.entry(&edge.from).or_default().insert(&edge.to);
     }
     found
+}
+
+#[test]
+fn only_one_crate_asks_for_the_operating_system() {
+    let condition = ["target", "os"].join("_");
+    let asks =
+        |(path, text): &(PathBuf, String)| text.contains(&condition) && !path.ends_with("kms-platform/src/lib.rs");
+    let askers: Vec<PathBuf> = sources().into_iter().filter(asks).map(|(path, _)| path).collect();
+    assert!(askers.is_empty(), "{askers:?} must use kms-platform");
 }
 
 #[test]

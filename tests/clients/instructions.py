@@ -62,7 +62,7 @@ def count_all(cluster):
     node = start_under_callgrind(cluster, dumps)
     try:
         eventually("the node is ready under callgrind", lambda: is_ready(cluster), 180)
-        kms = client(f"http://127.0.87.1:{cluster.base + 11}", US)
+        kms = client(f"http://127.0.0.1:{cluster.base + 1}", US)
         common = {"KeyId": create(kms), "EncryptionContext": {"purpose": "bench"}}
         blob = kms.encrypt(Plaintext=bytes(32), **common)["CiphertextBlob"]
         requests = {

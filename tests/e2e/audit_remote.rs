@@ -12,7 +12,7 @@ use std::path::Path;
 
 const WITNESS: &str = "eu-north-1";
 
-/// Runs a command of `audit` as an operator with the right `read`.
+/// Runs a command of `audit` as an operator with the permission `read`.
 fn audit(cluster: &Installed, line: &str) -> Answer {
     let directory = cluster.directory().join("auditor");
     let arguments = ["audit", "--cluster", directory.to_str().unwrap()].into_iter().chain(line.split(' '));

@@ -9,7 +9,7 @@ use meridian_tests::{AP, EU, REGIONS, US, eventually, http1, keys};
 use std::path::PathBuf;
 
 /// Waits until the first Region has a finding. Returns what `status` prints then.
-async fn finds(cluster: &Installed, name: &str) -> String {
+pub(crate) async fn finds(cluster: &Installed, name: &str) -> String {
     eventually(&format!("the finding {name}"), || async {
         status(cluster).await["findings"].as_array()?.iter().any(|it| it["name"] == name).then_some(())
     })
@@ -136,4 +136,23 @@ async fn members_of_two_foundings_refuse_each_other() {
     }
     cluster.until_settled().await;
     assert_eq!(keys::state(&us, &key_id).await, Some(KeyState::Enabled));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_former_principals_file_is_a_finding_until_an_operator_accepts_it() {
+    let mut cluster = Installed::start(&[US], &[]).await;
+    let file = cluster.directory().join(US).join("principals.toml");
+    let first = std::fs::read_to_string(&file).unwrap();
+
+    // A node is ready only when the control log has the fingerprint of its file.
+    std::fs::write(&file, first.replace(&cluster.administrator(US).secret_key, "it replaces the stolen one")).unwrap();
+    assert!(cluster.stop(US).success());
+    cluster.start_again(US).await;
+    cluster.until_settled().await;
+
+    std::fs::write(&file, first).unwrap();
+    cluster.reload(US);
+    assert!(finds(&cluster, "former-file").await.contains("region accept-files us-east-1"));
+    drop(cluster.cli(&["region", "accept-files", US, "--yes"]).await.done());
+    cluster.until_settled().await;
 }

@@ -76,6 +76,10 @@ async fn a_session_started_in_one_region_works_in_all_until_its_role_is_deleted(
     for kms in &clients {
         eventually("the session is accepted", || async { kms.list_keys().send().await.ok() }).await;
     }
+    let padded = ask(&cluster, US, &administrator(US), &assume("&MinimumSessionTokenSize=2000")).await;
+    let size = credentials(&padded).token.len();
+    assert!(size >= 2_000 && element(&padded, "SessionTokenSize") == size.to_string(), "{size}");
+    cluster.direct_of_session(EU, &credentials(&padded)).list_keys().send().await.unwrap();
     let key_id = keys::create_primary(&clients[0]).await;
     keys::replicate(&clients[0], &clients[1], &key_id).await;
     let sealed = keys::encrypt(&clients[0], &key_id, b"of a session").await;

@@ -67,6 +67,22 @@ async fn a_job_with_a_token_gets_a_role_without_a_stored_secret() {
             assert_eq!(refused.code(), Some("AccessDeniedException"));
         }
     }
+    let limited = |limit: &str| {
+        let claims = ci.claims(JOB, "sts.amazonaws.com", now).replacen(
+            '{',
+            &format!(r#"{{"https://aws.amazon.com/{limit},"#),
+            1,
+        );
+        ci.sign(&ci.header(), &claims)
+    };
+    let short = assume(&cluster.api(EU), &limited(r#"session_duration":900"#)).await;
+    let end: jiff::Timestamp = element(&short, "Expiration").parse().unwrap();
+    assert!(end <= jiff::Timestamp::now() + jiff::SignedDuration::from_secs(900), "{end}");
+    assert_eq!(assume(&cluster.api(EU), &limited(r#"role_session_name":"job""#)).await.status, 200);
+    for limit in [r#"role_session_name":"another""#, r#"session_duration":"soon""#] {
+        assert_ne!(assume(&cluster.api(EU), &limited(limit)).await.status, 200, "{limit}");
+    }
+
     let other = assume(&cluster.api(EU), &ci.token("repo:other:main", "sts.amazonaws.com", now)).await;
     assert_eq!((other.status, element(&other, "Code").as_str()), (403, "AccessDenied"));
     let old = assume(&cluster.api(EU), &ci.token(JOB, "sts.amazonaws.com", now - 86_400)).await;

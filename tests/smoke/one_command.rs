@@ -5,15 +5,26 @@ use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, binary, cli, eventuall
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 
 const MRK: &str = "mrk-0123456789abcdef0123456789abcdef";
 const UUID: &str = "1234abcd-12ab-34cd-56ef-1234567890ab";
 
 /// Runs `meridian` with its temporary and runtime files in `directory`.
 fn run_in(directory: &Path, arguments: &[&str]) -> cli::Answer {
-    let directory = directory.to_str().unwrap();
-    cli::run_in(&[("TMPDIR", directory), ("XDG_RUNTIME_DIR", directory)], arguments)
+    let mut command = Command::new(binary::meridian());
+    command.args(arguments).env("TMPDIR", directory).env("XDG_RUNTIME_DIR", directory);
+    let Output { status, stdout, stderr } = without_terminal(command).output().unwrap();
+    let [stdout, stderr] = [stdout, stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    cli::Answer { code: status.code().unwrap(), stdout, stderr }
+}
+
+/// Returns the command in a session of its own, so that it behaves as in CI even if the tests run at a terminal.
+fn without_terminal(command: Command) -> Command {
+    let mut alone = Command::new("setsid");
+    alone.arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
+    alone.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    alone
 }
 
 /// Checks that no cluster's files are in `directory`, and that no process has it in its environment.
@@ -21,6 +32,11 @@ async fn assert_nothing_is_left(directory: &Path) {
     let names = |directory: &Path| std::fs::read_dir(directory).unwrap().map(|it| it.unwrap().path());
     let left: Vec<_> = names(directory).filter(|path| path.to_str().unwrap().contains("meridian-dev-")).collect();
     assert_eq!((left, names(&directory.join("meridian")).count()), (Vec::new(), 0));
+    assert_no_process_is_left(directory).await;
+}
+
+async fn assert_no_process_is_left(directory: &Path) {
+    let names = |directory: &Path| std::fs::read_dir(directory).unwrap().map(|it| it.unwrap().path());
     let mark = format!("TMPDIR={}\0", directory.display());
     let has_mark = |process: std::path::PathBuf| {
         String::from_utf8_lossy(&std::fs::read(process.join("environ")).unwrap_or_default()).contains(&mark)
@@ -51,17 +67,59 @@ async fn commands_run_side_by_side_and_their_exit_codes_are_passed_on() {
 
 #[tokio::test]
 async fn nothing_is_left_after_ctrl_c() {
-    for (words, code) in [(&["dev"][..], 143), (&["chaos", "run", "region-outage"], 1)] {
+    for (words, code) in [(&["dev"][..], 130), (&["chaos", "run", "region-outage"], 1)] {
         let directory = tempfile::tempdir().unwrap();
         let mut command = Command::new(binary::meridian());
         command.args(words).args(["--regions", US, "--", "sh", "-c", r#"sleep 600 & touch "$TMPDIR/started"; wait"#]);
         command.env("TMPDIR", directory.path()).env("XDG_RUNTIME_DIR", directory.path()).stdin(Stdio::null());
-        let mut process = command.spawn().unwrap();
+        let mut process = without_terminal(command).spawn().unwrap();
         eventually("the program runs", || async { directory.path().join("started").exists().then_some(()) }).await;
         kill_process(Pid::from_child(&process), Signal::INT).unwrap();
         assert_eq!(process.wait().unwrap().code(), Some(code));
         assert_nothing_is_left(directory.path()).await;
     }
+}
+
+#[tokio::test]
+async fn a_command_gets_each_signal_and_does_not_outlive_a_killed_cluster() {
+    let directory = tempfile::tempdir().unwrap();
+    let script = r#"for name in INT HUP USR1; do trap "touch $TMPDIR/$name" $name; done
+        touch "$TMPDIR/started"; while :; do sleep 0.1; done"#;
+    let mut command = Command::new(binary::meridian());
+    command.args(["dev", "--regions", US, "--", "sh", "-c", script]);
+    command.env("TMPDIR", directory.path()).env("XDG_RUNTIME_DIR", directory.path()).stdin(Stdio::null());
+    let mut process = without_terminal(command).spawn().unwrap();
+    let appears = async |name| eventually(name, || async { directory.path().join(name).exists().then_some(()) }).await;
+
+    appears("started").await;
+    for (signal, name) in [(Signal::INT, "INT"), (Signal::HUP, "HUP"), (Signal::USR1, "USR1")] {
+        kill_process(Pid::from_child(&process), signal).unwrap();
+        appears(name).await;
+    }
+    assert_eq!(process.try_wait().unwrap(), None, "the command has not ended, so the cluster runs");
+
+    process.kill().unwrap();
+    process.wait().unwrap();
+    assert_no_process_is_left(directory.path()).await;
+}
+
+#[test]
+fn kms_only_leaves_the_rest_of_the_environment_alone() {
+    let directory = tempfile::tempdir().unwrap();
+    let place = directory.path().to_str().unwrap();
+    let own = [
+        ("AWS_ENDPOINT_URL", "http://s3.example"),
+        ("AWS_ACCESS_KEY_ID", "mine"),
+        ("AWS_PROFILE", "work"),
+        ("AWS_REGION", EU),
+    ];
+    let environment = [&own[..], &[("TMPDIR", place), ("XDG_RUNTIME_DIR", place), ("HOME", place)]].concat();
+
+    let printed = cli::run_in(&environment, &["dev", "--regions", US, "--kms-only", "--", "env"]).done().stdout;
+    for (name, value) in own.into_iter().chain([("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "false")]) {
+        assert!(printed.lines().any(|line| line == format!("{name}={value}")), "{name}");
+    }
+    assert!(printed.contains("AWS_ENDPOINT_URL_KMS=http://127.0.0.1:"));
 }
 
 #[test]

@@ -213,7 +213,8 @@ impl Cluster {
     /// Returns `ip:port` of a node's own AWS API. No code of `meridian dev` is between a test and this address.
     #[must_use]
     pub fn api(&self, region: &str) -> String {
-        self.door(region).replace("127.0.0.1", "127.0.87.1")
+        let door: std::net::SocketAddr = self.door(region).parse().unwrap();
+        format!("127.0.0.1:{}", door.port() - 10)
     }
 
     /// Returns `ip:port` of a Region for clients, where `meridian dev` injects their faults.

@@ -81,7 +81,7 @@ mod tests {
     #[test]
     fn every_form_of_advice_gets_the_cluster_once() {
         for expected in [
-            "Leave it: meridian promote --from us-east-1@",
+            "To fail over, run: meridian promote --from us-east-1@",
             "Run `meridian region trust a@`, then `meridian status@`.",
             "Give them up: meridian region stop-waiting a@. See docs/health.md#incomplete.",
             "Plan.\n  meridian recover apply --plan 1f@\nNext",

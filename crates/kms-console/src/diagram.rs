@@ -100,7 +100,8 @@ fn arrow((from, start): (&Watched, Point), (to, end): (&Watched, Point), is_labe
         Some(_) => ("bad", "broken".to_owned()),
         None => ("unknown", "unknown".to_owned()),
     };
-    let length = (end.0 - start.0).hypot(end.1 - start.1);
+    // Not `hypot`, whose newest version would make the binary need glibc 2.35.
+    let length = ((end.0 - start.0).powi(2) + (end.1 - start.1).powi(2)).sqrt();
     let (dx, dy) = ((end.0 - start.0) / length, (end.1 - start.1) / length);
     // The distance from a box's centre to its edge in this direction, and a gap.
     let inset = (BOX.0 / dx.abs()).min(BOX.1 / dy.abs()) + 12.0;

@@ -108,7 +108,7 @@ fn of_founding(it: &Condition) -> Vec<Finding> {
     let region = &it.region;
     let held = it.folder.as_ref().filter(|folder| folder.prevents_founding).map(|Folder { directory, .. }| {
         let cause = format!(
-            "{region} has an empty store, but its backup folder has files of this installation. So it founds no new cluster."
+            "{region} has an empty store, but its backup folder has files of this installation. So it does not create a new cluster."
         );
         let step = format!(
             "Mount the data volumes, and restart the nodes. If the volumes are lost, restore the cluster: meridian \

@@ -1,6 +1,6 @@
 //! Signed calls of the KMS and STS APIs, through the front door of a development cluster.
 
-use crate::doors::{Http, exchange, http_client};
+use crate::http_client::Http;
 use crate::runtime_file::RuntimeFile;
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -43,12 +43,14 @@ impl Api {
         let principal = cluster.first_principal()?;
         let secret_access_key = Zeroizing::new(principal.secret_key.expose().to_owned());
         let credentials = Credentials { access_key_id: principal.access_key, secret_access_key, session_token: None };
-        Ok(Self { http: http_client(), url: cluster.front_door.clone(), user_agent, credentials })
+        let http = Http::new(cluster.has_tls().then_some(&cluster.ca))?;
+        Ok(Self { http, url: cluster.front_door.clone(), user_agent, credentials })
     }
 
     /// Sends the calls to one node instead, so that no fault for clients strikes them.
     pub(crate) fn at_node(self, address: std::net::SocketAddr) -> Self {
-        Self { url: format!("http://{address}"), ..self }
+        let scheme = self.url.split(':').next().unwrap_or_default();
+        Self { url: format!("{scheme}://{address}"), ..self }
     }
 
     /// Calls an operation of KMS.
@@ -94,7 +96,7 @@ impl Api {
 
     async fn send(&self, mut signer: Signer, request: request::Builder, body: String) -> anyhow::Result<Value> {
         let mut request = request
-            .header("host", self.url.trim_start_matches("http://"))
+            .header("host", self.url.rsplit('/').next().unwrap_or_default())
             .header("user-agent", self.user_agent)
             .header("x-amz-date", amz_date(jiff::Timestamp::now()))
             .body(Bytes::from(body))?;
@@ -103,7 +105,7 @@ impl Api {
         }
         let signed = signer.authorization(request.headers(), request.body()).context("a header is missing")?;
         request.headers_mut().insert("authorization", signed.try_into()?);
-        let (head, body) = exchange(&self.http, request).await?.into_parts();
+        let (head, body) = self.http.exchange(request).await?.into_parts();
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         if head.status.is_success() {
             return Ok(answer);

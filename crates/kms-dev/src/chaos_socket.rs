@@ -34,6 +34,10 @@ pub enum ChaosRequest {
     Partition { groups: Vec<Vec<String>> },
     /// End every isolation and partition, and every fault for clients.
     Heal,
+    /// End one fault, and wait until its Region is ready.
+    End { fault: Box<Self> },
+    /// End every fault, and wait until the cluster works.
+    Reset,
     /// Set the one-way latency of all links or of one.
     Latency { ms: u64, between: Option<[String; 2]> },
     /// Limit each direction of all links or of one; `None` ends the limit.
@@ -115,6 +119,8 @@ pub(crate) struct Call {
 /// The listening socket; ends with its connections when dropped.
 #[derive(Debug)]
 pub(crate) struct ControlSocket {
+    /// Hands a request to the owner of the cluster, as the socket does.
+    pub(crate) owner: mpsc::Sender<Call>,
     _tasks: JoinSet<()>,
 }
 
@@ -142,8 +148,8 @@ pub(crate) fn listen(path: &Path) -> anyhow::Result<(ControlSocket, mpsc::Receiv
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
     let (sender, calls) = mpsc::channel(CALLS_MAX);
     let mut tasks = JoinSet::new();
-    tasks.spawn(accept_loop(listener, sender).boxed());
-    Ok((ControlSocket { _tasks: tasks }, calls))
+    tasks.spawn(accept_loop(listener, sender.clone()).boxed());
+    Ok((ControlSocket { owner: sender, _tasks: tasks }, calls))
 }
 
 /// Sends one request to the cluster at `path` and waits for the reply.
@@ -188,14 +194,20 @@ async fn serve(stream: UnixStream, calls: mpsc::Sender<Call>) -> anyhow::Result<
     let mut stream = BufReader::new(stream);
     let request = tokio::time::timeout(REQUEST_TIMEOUT, read_line(&mut stream)).await?;
     let answer = match request {
-        Ok(request) => {
-            let (reply, answer) = oneshot::channel();
-            calls.send(Call { request, reply }).await?;
-            tokio::time::timeout(REPLY_TIMEOUT, answer).await??
-        }
+        Ok(request) => ask_owner(&calls, request).await?,
         Err(error) => ChaosReply::Refused { message: format!("not a request: {error}") },
     };
     write_line(stream.get_mut(), &answer).await
+}
+
+/// Hands a request to the owner of the cluster, and waits for its reply.
+pub(crate) async fn ask_owner(owner: &mpsc::Sender<Call>, request: ChaosRequest) -> anyhow::Result<ChaosReply> {
+    let (reply, answer) = oneshot::channel();
+    let exchange = async {
+        owner.send(Call { request, reply }).await?;
+        anyhow::Ok(answer.await?)
+    };
+    tokio::time::timeout(REPLY_TIMEOUT, exchange).await.context("the development cluster did not answer in time")?
 }
 
 async fn read_line<T: for<'de> Deserialize<'de>>(stream: &mut BufReader<UnixStream>) -> anyhow::Result<T> {

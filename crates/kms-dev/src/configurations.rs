@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use kms_files::files;
 use kms_node::config::{
     BackupTemplate, NodeTemplate, OidcIssuer, Peer, RetentionTemplate, RootKeyPlace, check_token_issuers,
-    load_attestation_roots, load_principals, raft_timing_ms, with_peers,
+    load_attestation_roots, load_development_principals, raft_timing_ms, with_peers,
 };
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
@@ -38,7 +38,7 @@ impl Configurations {
             Some(path) => std::path::absolute(path)?,
             None => data.file("principals.toml"),
         };
-        load_principals(&principals, Some(data.partition()))?;
+        load_development_principals(&principals, Some(data.partition()))?;
         load_attestation_roots(&options.attestation_roots)?;
         let roots = options.attestation_roots.iter().map(|file| text(&std::path::absolute(file)?));
         let attestation_roots = roots.collect::<anyhow::Result<Vec<String>>>()?;
@@ -50,6 +50,15 @@ impl Configurations {
         };
         let oidc_issuers = options.oidc_issuers.iter().map(absolute).collect::<anyhow::Result<Vec<OidcIssuer>>>()?;
         Ok(Self { options: DevOptions { base_port, ..options.clone() }, principals, attestation_roots, oidc_issuers })
+    }
+
+    /// Returns the address at which the doors listen besides loopback.
+    pub(crate) const fn listen(&self) -> Option<std::net::IpAddr> {
+        self.options.listen
+    }
+
+    fn url(&self, address: std::net::SocketAddr) -> String {
+        format!("{}://{address}", if self.options.tls { "https" } else { "http" })
     }
 
     /// Writes every `node.toml`. Returns how the nodes are run.
@@ -75,9 +84,9 @@ impl Configurations {
             bootstrap: member.node_id == 1,
             founds_at_once: true,
             data_dir: "data",
-            api_listen: ports.node_api(),
-            api_url: Some(&format!("http://{}", ports.api)),
-            api_tls: None,
+            api_listen: ports.node_api,
+            api_url: Some(&self.url(ports.api)),
+            api_tls: self.options.tls.then_some(("../api.pem", "../api-key.pem")),
             grpc_listen: ports.grpc,
             ops_listen: ports.ops,
             tls: ["../ca/ca.pem", "node.pem", "node-key.pem"],
@@ -152,7 +161,7 @@ impl Configurations {
             cluster_id: data.cluster_id().to_string(),
             data_dir: data.path().to_owned(),
             control_socket: runtime_file::socket_path(base),
-            front_door: format!("http://{}", ports::loopback(base)),
+            front_door: self.url(ports::loopback(base)),
             ca: data.authority(),
             operator_cert: data.file("operator.pem"),
             operator_key: data.file("operator-key.pem"),

@@ -2,6 +2,7 @@
 
 use super::marker::{self, MARKER, Marker};
 use crate::partition::partition_for;
+use crate::principals::Principals;
 use anyhow::Context as _;
 use kms_core::control::RegionRole;
 use kms_files::files;
@@ -11,21 +12,14 @@ use kms_tls::pki::{self, Authority, Issued, PkiError};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::fs::File;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-
-/// Access key of the development administrator.
-pub const ACCESS_KEY: &str = "meridian";
-const PRINCIPALS: &str = "\
-# Development credentials, the same on every machine. Never use them where others can reach the endpoints.
-[[principal]]
-access_key = \"meridian\"
-secret_key = \"meridian-dev\"
-account = \"111122223333\"
-administrator = true
-";
 
 /// Regions of a new cluster when none are named.
 pub const DEFAULT_REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
+/// The names by which a container reaches its host, or the service of the examples.
+const CONTAINER_HOSTS: [&str; 3] = ["host.docker.internal", "host.containers.internal", "meridian"];
+const PRINCIPALS: &str = "principals.toml";
 /// File of a Region's root key.
 const ROOT_KEY: &str = "root.key";
 /// Logs larger than this are set aside when a node starts.
@@ -248,14 +242,47 @@ impl DataDir {
         }
         issue_missing(&self.root, "operator", || authority.issue_operator())?;
         issue_missing(&self.root, "principal-meridian", || authority.issue_principal("meridian"))?;
-        let principals = self.file("principals.toml");
-        if !principals.exists() {
-            let uri = pki::principal_uri(&self.cluster_id, "meridian");
-            let arn = format!("arn:{}:iam::111122223333:user/meridian", self.partition);
-            let text = format!("{PRINCIPALS}arn = {}\ncertificate = {}\n", config::quote(&arn), config::quote(&uri));
-            files::replace(&principals, text.as_bytes(), 0o600)?;
+        if !self.file(PRINCIPALS).exists() {
+            self.write_principals(&Principals::default())?;
         }
         Ok(())
+    }
+
+    /// Replaces the cluster's own principals file.
+    ///
+    /// # Errors
+    /// Fails when the file cannot be written.
+    pub(crate) fn write_principals(&self, principals: &Principals) -> anyhow::Result<()> {
+        let text = principals.render(&self.cluster_id, self.partition)?;
+        Ok(files::replace(&self.file(PRINCIPALS), text.as_bytes(), 0o600)?)
+    }
+
+    /// Issues the certificate with which doors and nodes serve the AWS API. Returns its file and that of its key.
+    ///
+    /// # Errors
+    /// Fails when a file cannot be read or written.
+    pub(crate) fn issue_api_certificate(&self, listen: Option<IpAddr>) -> anyhow::Result<[PathBuf; 2]> {
+        let mut hosts = Vec::from(CONTAINER_HOSTS.map(str::to_owned));
+        hosts.extend(listen.filter(|address| !address.is_unspecified()).map(|address| address.to_string()));
+        let region = &self.members.first().context("the cluster has no Region")?.region;
+
+        let authority = Authority::open(&self.cluster_id, &self.root.join("ca"))?;
+        authority.issue_region(region, &hosts)?.replace(&self.root, "api")?;
+        Ok([self.file("api.pem"), self.file("api-key.pem")])
+    }
+
+    /// Keeps every Region from being ready, or lets it be.
+    ///
+    /// # Errors
+    /// Fails when a file cannot be written or removed.
+    pub(crate) fn set_awaits_seed(&self, awaits_seed: bool) -> io::Result<()> {
+        self.seed_markers()
+            .try_for_each(|marker| if awaits_seed { std::fs::write(marker, "") } else { remove_if_present(&marker) })
+    }
+
+    /// Returns the files that keep the Regions from being ready.
+    pub(crate) fn seed_markers(&self) -> impl Iterator<Item = PathBuf> {
+        self.members.iter().map(|member| self.region_file(&member.region, kms_node::node::SEED_MARKER))
     }
 }
 

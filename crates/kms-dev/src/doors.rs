@@ -3,38 +3,43 @@
 //!
 //! Nothing is verified here; the Region does that. The signature covers the `Host` header, so that header is kept.
 //!
-//! The client's address is not forwarded. The doors listen only on loopback, so client and door have the same address,
-//! and a header that Regions trust would let every client choose its `aws:SourceIp`.
+//! The client's address is not forwarded, because a header that Regions trust would let every client choose its
+//! `aws:SourceIp`. Every call comes from 127.0.0.1.
 
+mod control;
 mod grpc;
+mod hints;
 
+use super::chaos_socket::Call;
+use super::http_client::Http;
 use super::record::{Leg, aws};
 use super::scope;
 use super::supervisor::{ProcessState, Route};
-use super::traffic::{Effect, SILENCE_MAX, ServerError, Traffic};
+use super::traffic::{Effect, SILENCE_MAX, Traffic};
 use bytes::Bytes;
 use futures::FutureExt as _;
+use hints::Hints;
 use http::header::{HOST, HeaderValue};
 use http::request::Parts;
 use http::{Request, Response, Uri, Version};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kms_aws::WireError;
-use kms_http::HeaderNames;
-use kms_node::listen::{self, Guarded, ListenerLimits, Timeouts};
+use kms_http::{HeaderNames, Socket};
+use kms_node::listen::{self, Guarded, ListenerLimits, Timeouts, Usage};
 use kms_service::RequestId;
 use kms_types::RegionName;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::CancellationToken;
 
 /// Connections at one time.
@@ -43,8 +48,6 @@ const CONNECTIONS_MAX: usize = 1024;
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for a request's body, and the front door's for a Region's response; longer than the Regions' own limit.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longest wait for a connection to a Region on this machine.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest time to the head of the first request on a connection.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time between requests on a connection.
@@ -58,21 +61,15 @@ const LIMITS: ListenerLimits = ListenerLimits {
 /// Headers that apply to one connection only (RFC 9110 §7.6.1).
 const HOP_BY_HOP: [&str; 5] = ["connection", "keep-alive", "proxy-connection", "te", "upgrade"];
 
-/// An HTTP client of addresses on this machine.
-pub(crate) type Http = Client<HttpConnector, Full<Bytes>>;
+/// The first byte of a TLS connection.
+const TLS_HANDSHAKE: u8 = 0x16;
 
-/// Creates a client that keeps the `Host` header of a request, because the signature covers it.
-pub(crate) fn http_client() -> Http {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).set_host(false).build(connector)
-}
-
-/// Sends a request and reads the whole response.
-pub(crate) async fn exchange(client: &Http, request: Request<Bytes>) -> anyhow::Result<Response<Bytes>> {
-    let (head, body) = client.request(request.map(Full::new)).await?.into_parts();
-    Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
+/// The files of a cluster that serves its APIs with TLS.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tls<'a> {
+    pub(crate) authority: &'a Path,
+    pub(crate) certificate: &'a Path,
+    pub(crate) key: &'a Path,
 }
 
 /// The listening ports; their connections are closed when this is dropped.
@@ -98,24 +95,53 @@ pub(crate) struct Routes {
     regions: watch::Receiver<Vec<Route>>,
     traffic: Arc<Traffic>,
     client: Http,
+    tls: Option<Arc<ServerConfig>>,
+    pub(crate) hints: Hints,
+    /// The agent to which the front door sends its calls.
+    agent: OnceLock<SocketAddr>,
+    /// Where requests for faults go. Set when the cluster is ready.
+    control: OnceLock<mpsc::Sender<Call>>,
 }
 
 impl Doors {
-    /// Creates the doors of these Regions, with none open.
-    pub(crate) fn new(regions: watch::Receiver<Vec<Route>>, traffic: Arc<Traffic>) -> Self {
-        Self { routes: Arc::new(Routes { regions, traffic, client: http_client() }), open: BTreeMap::new() }
-    }
-
-    /// Serves a Region on `listener`, or all Regions if none is named.
+    /// Creates the doors of these Regions, with none open. `note` shows advice to the person who runs the cluster.
     ///
     /// # Errors
-    /// Fails if the listener cannot be used.
-    pub(crate) fn open(&mut self, region: Option<RegionName>, listener: std::net::TcpListener) -> std::io::Result<()> {
-        listener.set_nonblocking(true)?;
-        let mut task = JoinSet::new();
-        let door = region.clone().map_or(Door::Front, Door::Region);
-        task.spawn(accept_loop(TcpListener::from_std(listener)?, door, self.routes()).boxed());
-        self.open.insert(region, task);
+    /// Fails if a file for TLS cannot be used.
+    pub(crate) fn new(
+        regions: watch::Receiver<Vec<Route>>,
+        traffic: Arc<Traffic>,
+        tls: Option<Tls<'_>>,
+        note: fn(String),
+    ) -> anyhow::Result<Self> {
+        let routes = Routes {
+            regions,
+            traffic,
+            client: Http::new(tls.map(|tls| tls.authority))?,
+            tls: tls.map(|tls| kms_tls::api_server_config(tls.certificate, tls.key, None)).transpose()?,
+            hints: Hints::new(note, tls.is_some()),
+            agent: OnceLock::new(),
+            control: OnceLock::new(),
+        };
+        Ok(Self { routes: Arc::new(routes), open: BTreeMap::new() })
+    }
+
+    /// Serves a Region on `listeners`, or all Regions if none is named.
+    ///
+    /// # Errors
+    /// Fails if a listener cannot be used.
+    pub(crate) fn open(
+        &mut self,
+        region: Option<&RegionName>,
+        listeners: Vec<std::net::TcpListener>,
+    ) -> std::io::Result<()> {
+        let door = region.cloned().map_or(Door::Front, Door::Region);
+        let mut tasks = JoinSet::new();
+        for listener in listeners {
+            listener.set_nonblocking(true)?;
+            tasks.spawn(accept_loop(TcpListener::from_std(listener)?, door.clone(), self.routes()).boxed());
+        }
+        self.open.insert(region.cloned(), tasks);
         Ok(())
     }
 
@@ -137,14 +163,16 @@ async fn accept_loop(listener: TcpListener, door: Door, routes: Arc<Routes>) {
     let connections = listen::accept(listener, LIMITS, &never, |socket, _, usage| {
         let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
         async move {
-            let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
+            let Ok(Some((socket, is_tls))) = timeout(FIRST_REQUEST_TIMEOUT, routes.greet(socket, &usage)).await else {
+                return;
+            };
             let closed = CancellationToken::new();
             let close = closed.clone();
             let connection = kms_http::serve_http(&kms_http::http_server(SILENCE_MAX), socket, None, move |request| {
                 let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
                 let (close, in_use) = (close.clone(), usage.begin());
                 Box::pin(async move {
-                    let Some(mut answer) = routes.answer(&door, request).await else {
+                    let Some(mut answer) = routes.answer(&door, request, is_tls).await else {
                         close.cancel();
                         return std::future::pending().await;
                     };
@@ -173,6 +201,30 @@ impl Routes {
         Ok(address)
     }
 
+    /// Sends the calls at the front door through an agent from now on.
+    pub(crate) fn put_in_front(&self, agent: SocketAddr) {
+        self.agent.get_or_init(|| agent);
+    }
+
+    /// Reports the cluster as ready, and accepts requests for faults.
+    pub(crate) fn set_ready(&self, control: mpsc::Sender<Call>) {
+        self.control.get_or_init(|| control);
+    }
+
+    /// Completes the handshake of a client that begins one. Returns the connection, and whether it has TLS.
+    async fn greet(&self, socket: TcpStream, usage: &Arc<Usage>) -> Option<(Box<dyn Socket>, bool)> {
+        let mut first = [0];
+        if self.tls.is_some() {
+            socket.peek(&mut first).await.ok()?;
+        }
+
+        let socket = Guarded::new(socket, Arc::clone(usage));
+        match self.tls.as_ref().filter(|_| first == [TLS_HANDSHAKE]) {
+            Some(tls) => Some((Box::new(TlsAcceptor::from(Arc::clone(tls)).accept(socket).await.ok()?), true)),
+            None => Some((Box::new(socket), false)),
+        }
+    }
+
     /// Returns the Regions whose processes run.
     pub(crate) fn running(&self) -> Vec<Route> {
         self.regions.borrow().iter().filter(|route| route.state == ProcessState::Running).cloned().collect()
@@ -180,15 +232,33 @@ impl Routes {
 
     /// Answers a request: with the Region's response, or in the form of AWS for a client of that service. `None` closes
     /// the connection without an answer.
-    async fn answer(&self, door: &Door, request: Request<Incoming>) -> Option<Response<Bytes>> {
+    async fn answer(&self, door: &Door, request: Request<Incoming>, is_tls: bool) -> Option<Response<Bytes>> {
         let (mut head, body) = request.into_parts();
         let body = match read(body).await {
             Ok(body) => body,
             Err(error) => return Some(refusal(&head, error)),
         };
-        let Some(route) = self.choose(door, &head) else {
+        if !matches!(door, Door::Region(_)) && control::is_for_control(&head) {
+            return Some(self.control(&head, &body).boxed().await);
+        }
+        if self.tls.is_some() && !is_tls {
+            return Some(refusal(
+                &head,
+                WireError::Serialization("This cluster runs with --tls: use https://.".into()),
+            ));
+        }
+
+        let through_agent = self.agent.get().filter(|_| matches!(door, Door::Front)).map(|agent| Door::Agent(*agent));
+        let answer = self.pass_on(through_agent.as_ref().unwrap_or(door), &mut head, body.clone()).await?;
+        self.hints.look_at(&head, &body, &answer, &self.regions.borrow());
+        Some(answer)
+    }
+
+    /// Sends a call of the AWS API to its Region or to the agent, unless a fault strikes it.
+    async fn pass_on(&self, door: &Door, head: &mut Parts, body: Bytes) -> Option<Response<Bytes>> {
+        let Some(route) = self.choose(door, head) else {
             let error = WireError::RegionUnavailable("No Region is running.".to_owned());
-            return matches!(door, Door::Front).then(|| refusal(&head, error));
+            return matches!(door, Door::Front).then(|| refusal(head, error));
         };
 
         let record = &self.traffic.record;
@@ -196,28 +266,25 @@ impl Routes {
             Door::Front => Leg::ToFrontDoor,
             Door::Region(_) => Leg::ToRegion,
             Door::Agent(agent) => {
-                let entry = record.begin(&route.region, false, || aws::arrival(Leg::ToAgent, &head, &body));
+                let entry = record.begin(&route.region, false, || aws::arrival(Leg::ToAgent, head, &body));
                 if let Some(index) = entry.index {
                     head.headers.insert(aws::CALL_HEADER, index.into());
                 }
-                let answer = self.forward(door, &Route { api: *agent, ..route }, &head, body).await;
+                let answer = self.forward(door, &Route { api: *agent, ..route }, head, body).await;
                 entry.answer(answer.as_ref());
                 return answer;
             }
         };
 
-        let strikes = self.traffic.strike(&route.region, aws::operation_of(&head, &body));
-        let entry = record.begin(&route.region, !strikes.is_empty(), || aws::arrival(leg, &head, &body));
+        let strikes = self.traffic.strike(&route.region, aws::operation_of(head, &body));
+        let entry = record.begin(&route.region, !strikes.is_empty(), || aws::arrival(leg, head, &body));
         let answer = match strikes.wait().await {
-            None | Some(Effect::Delay { .. }) => self.forward(door, &route, &head, body).await,
-            Some(Effect::Throttle) => Some(refusal(&head, WireError::Throttled)),
-            Some(Effect::Fail { error: ServerError::Internal }) => Some(refusal(&head, WireError::InternalFailure)),
-            Some(Effect::Fail { error: ServerError::Unavailable }) => {
-                Some(refusal(&head, WireError::ServiceUnavailable))
-            }
+            None | Some(Effect::Delay { .. }) => self.forward(door, &route, head, body).await,
+            Some(Effect::Throttle) => Some(refusal(head, WireError::Throttled)),
+            Some(Effect::Fail { error }) => Some(error.response(head)),
             Some(Effect::Silence) => None,
             Some(Effect::LoseAnswers) => {
-                self.forward(door, &route, &head, body).await;
+                self.forward(door, &route, head, body).await;
                 None
             }
         };
@@ -234,10 +301,11 @@ impl Routes {
         head: &Parts,
         body: Bytes,
     ) -> Option<Response<Bytes>> {
-        let Some(readdressed) = readdress(head.clone(), *api) else {
+        let scheme = if self.tls.is_some() && !matches!(door, Door::Agent(_)) { "https" } else { "http" };
+        let Some(readdressed) = readdress(head.clone(), scheme, *api) else {
             return Some(refusal(head, WireError::MalformedHttpRequest));
         };
-        let response = exchange(&self.client, Request::from_parts(readdressed, body));
+        let response = self.client.exchange(Request::from_parts(readdressed, body));
         if !matches!(door, Door::Front) {
             return timeout(SILENCE_MAX, response).await.ok()?.ok();
         }
@@ -281,19 +349,19 @@ async fn read(body: Incoming) -> Result<Bytes, WireError> {
     }
 }
 
-fn refusal(head: &Parts, error: WireError) -> Response<Bytes> {
+pub(crate) fn refusal(head: &Parts, error: WireError) -> Response<Bytes> {
     kms_aws::refusal(head, RequestId::from_random(*uuid::Uuid::new_v4().as_bytes()), error)
 }
 
 /// Returns the head of the request for another address. HTTP/2 has no `Host` header; the Region needs it to check the
 /// signature.
-fn readdress(mut parts: Parts, address: SocketAddr) -> Option<Parts> {
+fn readdress(mut parts: Parts, scheme: &str, address: SocketAddr) -> Option<Parts> {
     if !parts.headers.contains_key(HOST) {
         let authority = parts.uri.authority()?;
         parts.headers.insert(HOST, HeaderValue::from_str(authority.as_str()).ok()?);
     }
     let path = parts.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
-    parts.uri = format!("http://{address}{path}").parse::<Uri>().ok()?;
+    parts.uri = format!("{scheme}://{address}{path}").parse::<Uri>().ok()?;
     parts.version = Version::HTTP_11;
     for name in HOP_BY_HOP {
         parts.headers.remove(name);

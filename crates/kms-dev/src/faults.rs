@@ -4,7 +4,7 @@ use super::Cluster;
 use super::chaos_socket::{ChaosRequest, FaultStatus};
 use super::links::{BYTES_PER_KIB, LinkError, Links};
 use super::supervisor::ProcessState;
-use super::traffic::Traffic;
+use super::traffic::{CallFault, Effect, Traffic};
 use anyhow::{bail, ensure};
 use kms_drill::verdict::millis;
 use kms_node::config::parse_duration;
@@ -134,6 +134,10 @@ impl ChaosRequest {
             | (Self::Bandwidth { between, .. }, Self::Bandwidth { between: former, .. }) => {
                 between.is_none() || between == former
             }
+            (Self::Calls(new @ CallFault { effect: Effect::Delay { .. }, .. }), Self::Calls(former)) => {
+                matches!(former.effect, Effect::Delay { .. })
+                    && *new == CallFault { effect: new.effect, ..former.clone() }
+            }
             _ => self == earlier,
         }
     }
@@ -191,6 +195,44 @@ impl Cluster<'_> {
         }
     }
 
+    /// Ends one fault. That it has ended already is no error.
+    pub(crate) async fn end(&mut self, fault: &ChaosRequest) -> anyhow::Result<()> {
+        if let Some(region) = fault.process() {
+            return self.revive(region).await;
+        }
+        self.faults.active.retain(|active| active.fault != *fault);
+        self.faults.renew(self.links);
+        Ok(())
+    }
+
+    /// Ends every fault, and starts the Regions that have died by themselves.
+    pub(crate) async fn reset(&mut self) -> anyhow::Result<()> {
+        self.faults.active.clear();
+        self.faults.renew(self.links);
+        for node in self.supervisor.status() {
+            self.revive(&node.region).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether no fault is in force.
+    pub(crate) fn is_undisturbed(&self) -> bool {
+        let stopped = [ProcessState::Paused, ProcessState::Killed, ProcessState::Died];
+        self.faults.active.is_empty() && stopped.into_iter().all(|state| self.supervisor.in_state(state).is_empty())
+    }
+
+    /// Lets a Region's process run, whatever has stopped it.
+    async fn revive(&mut self, region: &str) -> anyhow::Result<()> {
+        self.faults.forget_process(region);
+        let is_in = |state| self.supervisor.in_state(state).iter().any(|stopped| stopped.as_str() == region);
+        if is_in(ProcessState::Paused) {
+            self.supervisor.resume(region)?;
+        } else if is_in(ProcessState::Killed) || is_in(ProcessState::Died) {
+            self.supervisor.restart(region, self.data).await?;
+        }
+        Ok(())
+    }
+
     /// Ends every isolation and partition, and every fault for clients. Returns a message that names what remains.
     pub(crate) fn heal(&mut self) -> String {
         let mut message = "All links work.".to_owned();
@@ -210,6 +252,9 @@ impl Cluster<'_> {
         for region in [ProcessState::Killed, ProcessState::Died].into_iter().flat_map(|it| self.supervisor.in_state(it))
         {
             message += &format!(" Region {region} is still dead.");
+        }
+        if message.contains(" is still ") {
+            message += " `meridian chaos reset` ends that too.";
         }
         message
     }

@@ -8,6 +8,7 @@ pub mod backups;
 pub mod chaos_socket;
 pub mod demo;
 pub mod environment;
+pub mod guard;
 pub mod ports;
 pub mod program;
 pub mod runtime_file;
@@ -15,17 +16,20 @@ pub mod scenario;
 pub mod seed;
 pub mod traffic;
 
+mod agent;
 mod api;
 mod bandwidth;
 mod configurations;
 mod data_dir;
 mod doors;
 mod faults;
+mod http_client;
 mod links;
 mod lost_disk;
 mod marker;
 mod members;
 mod partition;
+mod principals;
 mod ready;
 mod record;
 mod relay;
@@ -36,10 +40,11 @@ mod supervisor;
 #[cfg(test)]
 mod tests;
 
-pub use data_dir::{ACCESS_KEY, DEFAULT_REGIONS};
+pub use data_dir::DEFAULT_REGIONS;
 pub use faults::{fault_length, groups_of};
 pub use links::LinkStatus;
 pub use partition::partition_for;
+pub use principals::ACCESS_KEY;
 
 use anyhow::Context as _;
 use chaos_socket::{Call, ChaosReply, ChaosRequest};
@@ -57,7 +62,7 @@ use links::Links;
 use ports::{RegionPorts, Reservation};
 use runtime_file::RuntimeFile;
 use seed::Seed;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,6 +79,12 @@ pub struct DevOptions {
     pub data_dir: Option<PathBuf>,
     /// Base of all port numbers; 0 for free ports.
     pub base_port: u16,
+    /// The address at which the AWS API is served besides loopback.
+    pub listen: Option<IpAddr>,
+    /// Whether the AWS API is served with TLS.
+    pub tls: bool,
+    /// Whether the front door sends its calls through an agent.
+    pub agent: bool,
     /// The Regions; `None` for those of an existing cluster, or the default.
     pub regions: Option<Vec<RegionName>>,
     /// One-way latency between Regions in milliseconds.
@@ -163,39 +174,58 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
     let holders = data.members().iter().filter(|member| member.role == RegionRole::Full && !member.joins);
     let holders: Vec<RegionName> = holders.map(|member| member.region.clone()).collect();
     let seed = options.seed.as_ref().filter(|seed| !seed.is_applied(data.path()));
-    seed.map(|seed| seed.check(&holders)).transpose()?;
-    let (base_port, regions, reservation) = reserve(options.base_port, data)?;
+    if let Some(seed) = seed {
+        seed.check(&holders)?;
+        seed.fix_principals(data, options.principals.is_some())?;
+    }
+    data.set_awaits_seed(seed.is_some())?;
+    let (base_port, regions, reservation) = reserve(options, data)?;
     // Bound while all ports are held, so that no relay gets one of them.
     let targets: Vec<_> = regions.iter().map(|(region, ports)| (region.clone(), ports.grpc)).collect();
     let latency = Duration::from_millis(options.latency_ms);
     let mut links = Links::start(&targets, latency).await?;
+    let certificate = options.tls.then(|| data.issue_api_certificate(options.listen)).transpose()?;
     let configurations = Configurations::new(options, base_port, data)?;
     let plans = configurations.write_all(data, &links)?;
     runtime_file::prepare_directory()?;
     let mut supervisor = Supervisor::new(plans, owner.note)?;
     let traffic = Arc::new(Traffic::default());
-    let mut doors = Doors::new(supervisor.watch(), Arc::clone(&traffic));
+    let authority = data.authority();
+    let tls = certificate.as_ref().map(|[certificate, key]| doors::Tls { authority: &authority, certificate, key });
+    let mut doors = Doors::new(supervisor.watch(), Arc::clone(&traffic), tls, owner.note)?;
     let (front_door, listeners) = reservation.into_doors();
     doors.open(None, front_door)?;
-    for ((region, _), listener) in regions.iter().zip(listeners) {
-        doors.open(Some(region.clone()), listener)?;
+    for ((region, _), listeners) in regions.iter().zip(listeners) {
+        doors.open(Some(region), listeners)?;
     }
     // Dropped before the doors, because another cluster can take the base port as soon as they close.
     let _files = runtime_file::RemovedAtEnd::new(base_port);
-    let (_socket, calls) = chaos_socket::listen(&runtime_file::socket_path(base_port))?;
+    let (socket, calls) = chaos_socket::listen(&runtime_file::socket_path(base_port))?;
     let described = configurations.describe(data)?;
     runtime_file::write(base_port, &described)?;
 
     let faults = Faults::new(Arc::clone(&traffic), latency);
     let running = Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic, routes: doors.routes() };
     let shutdown = owner.shutdown.clone();
+    let markers: Vec<PathBuf> = data.seed_markers().collect();
     let work = async {
-        if let Some(seed) = seed {
-            let Some(applied) = shutdown.run_until_cancelled(seed.apply(&running.cluster, &holders)).await else {
-                return Ok(());
-            };
-            applied?;
-        }
+        let mut tasks = JoinSet::new();
+        let preparation = async {
+            if let Some(seed) = seed {
+                running.routes.hints.look_at_policies(seed.text());
+                seed.apply(&running.cluster, &holders).await?;
+            }
+            if options.agent {
+                running.routes.put_in_front(running.start_agent(&mut tasks).await?);
+            }
+            if seed.is_some() {
+                release(&markers, regions.iter().filter(|(region, _)| holders.contains(region))).await?;
+            }
+            anyhow::Ok(())
+        };
+        let Some(prepared) = shutdown.run_until_cancelled(preparation.boxed_local()).await else { return Ok(()) };
+        prepared?;
+        running.routes.set_ready(socket.owner.clone());
         session(running).await
     };
     let mut cluster = Cluster {
@@ -215,17 +245,26 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
     outcome
 }
 
+/// Tells the Regions that the seed is there, and waits until they are ready.
+async fn release(markers: &[PathBuf], regions: impl Iterator<Item = &(RegionName, RegionPorts)>) -> anyhow::Result<()> {
+    markers.iter().try_for_each(std::fs::remove_file)?;
+    for (region, ports) in regions {
+        anyhow::ensure!(ready::wait_ready(ports.ops, READY_TIMEOUT).await, "Region {region} was not ready in time");
+    }
+    Ok(())
+}
+
 /// The base port, the ports of each Region, and the hold on all of them.
 type Reserved = (u16, Vec<(RegionName, RegionPorts)>, Reservation);
 
 /// Takes all ports of the cluster: at this base port, or at a free one for 0.
-fn reserve(wanted: u16, data: &DataDir) -> anyhow::Result<Reserved> {
+fn reserve(options: &DevOptions, data: &DataDir) -> anyhow::Result<Reserved> {
     let at = |base_port| {
         let regions = configurations::ports_of_all(base_port, data)?;
         let names: Vec<_> = regions.iter().map(|(region, ports)| (region.to_string(), *ports)).collect();
-        Ok((base_port, regions, Reservation::take(base_port, &names)?))
+        Ok((base_port, regions, Reservation::take(base_port, &names, options.listen)?))
     };
-    match wanted {
+    match options.base_port {
         0 => {
             ports::free_candidates().find_map(|base| at(base).ok()).context("no ports are free; name some with --port")
         }
@@ -288,7 +327,7 @@ impl Cluster<'_> {
                     routes.iter().any(|route| route.region == region && route.state == ProcessState::Left)
                 });
                 let ready = tokio::select! {
-                    ready = ready::wait_ready(ports.ops, READY_TIMEOUT) => ready,
+                    ready = ready::wait_started(ports.ops, READY_TIMEOUT) => ready,
                     _left = has_left => true,
                 };
                 (region, ready)
@@ -334,6 +373,14 @@ impl Cluster<'_> {
                 let destroyed = self.destroy_disk(&region).await;
                 (region, destroyed, "has lost its disk and restored itself")
             }
+            ChaosRequest::Reset => {
+                let ended = self.reset().await;
+                return self.report_end(ended, None, call.reply, restarts);
+            }
+            ChaosRequest::End { fault } => {
+                let ended = self.end(&fault).await;
+                return self.report_end(ended, fault.process(), call.reply, restarts);
+            }
             request => return reply(call.reply, self.act(request).await.unwrap_or_else(|error| refused(&error))),
         };
         let started = async {
@@ -347,6 +394,42 @@ impl Cluster<'_> {
             }
             Err(error) => reply(call.reply, refused(&error)),
         }
+    }
+
+    /// Answers when the cluster works again. While other faults are in force, only the `revived` Region must be ready.
+    fn report_end(
+        &self,
+        ended: anyhow::Result<()>,
+        revived: Option<&str>,
+        answer: oneshot::Sender<ChaosReply>,
+        waits: &mut JoinSet<()>,
+    ) {
+        let is_undisturbed = self.is_undisturbed();
+        let running = self.supervisor.in_state(ProcessState::Running);
+        let cluster = ended.and_then(|()| self.configurations.describe(self.data));
+        let mut awaited = Vec::new();
+        for (region, ports) in configurations::ports_of_all(self.base_port, self.data).unwrap_or_default() {
+            let is_wanted = is_undisturbed || revived == Some(region.as_str());
+            if is_wanted && running.contains(&region) && !self.data.is_joining(&region) {
+                awaited.push((region, ports.ops));
+            }
+        }
+
+        let waiting = async move {
+            let cluster = cluster?;
+            if is_undisturbed {
+                ready::wait_working(&cluster, &awaited).await?;
+                return Ok("No fault is in force, and all Regions work.");
+            }
+            for (region, operations) in awaited {
+                anyhow::ensure!(ready::wait_ready(operations, RESTART_TIMEOUT).await, "Region {region} is not ready");
+            }
+            Ok("The fault has ended. Others are still in force.")
+        };
+        let done = |message: &str| ChaosReply::Done { message: message.to_owned() };
+        waits.spawn(
+            waiting.map(move |outcome| reply(answer, outcome.map_or_else(|error| refused(&error), done))).boxed(),
+        );
     }
 
     async fn act(&mut self, request: ChaosRequest) -> anyhow::Result<ChaosReply> {

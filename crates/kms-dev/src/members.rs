@@ -7,12 +7,12 @@
 use super::chaos_socket::ChaosReply;
 use super::configurations::ports_of;
 use super::data_dir::DevMember;
-use super::ports::{REGIONS_MAX, hold};
+use super::ports::{Held, REGIONS_MAX, hold};
 use super::{Cluster, ready, runtime_file};
 use anyhow::{Context as _, bail};
 use kms_core::control::RegionRole;
 use kms_types::RegionName;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::task::JoinError;
 
@@ -58,8 +58,8 @@ impl Cluster<'_> {
         let ports = ports_of(self.base_port, &member)?;
         // While the ports are held, so that no relay gets one of them.
         self.links.add(&region, ports.grpc).await?;
-        if let Some([api, _grpc, _operations]) = held {
-            self.doors.open(Some(region.clone()), api)?;
+        if let Some(held) = held {
+            self.doors.open(Some(&region), held.into_door())?;
         }
         self.data.place(member.clone())?;
         let plan = self.configurations.write(&member, self.data, self.links)?;
@@ -70,11 +70,11 @@ impl Cluster<'_> {
     }
 
     /// Finds ports for a new Region and holds them.
-    fn free_place(&self, at: impl Fn(usize) -> DevMember) -> anyhow::Result<(DevMember, Option<[TcpListener; 3]>)> {
+    fn free_place(&self, at: impl Fn(usize) -> DevMember) -> anyhow::Result<(DevMember, Option<Held>)> {
         let mut in_use = None;
         for slot in (0..REGIONS_MAX).filter(|slot| !self.data.members().iter().any(|member| member.slot == *slot)) {
             let member = at(slot);
-            match hold(member.region.as_str(), &ports_of(self.base_port, &member)?) {
+            match hold(member.region.as_str(), &ports_of(self.base_port, &member)?, self.configurations.listen()) {
                 Ok(held) => return Ok((member, Some(held))),
                 Err(error) => in_use = in_use.or(Some(error)),
             }

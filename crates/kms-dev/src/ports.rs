@@ -1,7 +1,7 @@
 //! Which port is for what, and whether all are free.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 
 /// Most Regions of a development cluster: one digit of the port.
 pub const REGIONS_MAX: usize = 9;
@@ -10,8 +10,6 @@ pub const DEFAULT_BASE: u16 = 8700;
 /// The environment variable with the base port of the cluster that commands use. Kubernetes sets `MERIDIAN_PORT` for a
 /// Service named `meridian`, so that name is not used.
 pub const VARIABLE: &str = "MERIDIAN_DEV_PORT";
-/// The loopback address of the nodes' own APIs. Clients call the same port on 127.0.0.1, where faults are injected.
-const NODE_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 87, 1);
 /// The blocks of ports that `--port 0` chooses from. They are above the range that Linux uses for outgoing connections.
 const FREE_FIRST: u16 = 61_000;
 const FREE_BLOCKS: u16 = 113;
@@ -33,7 +31,9 @@ pub(crate) fn free_candidates() -> impl Iterator<Item = u16> {
 /// Addresses of one Region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RegionPorts {
-    /// AWS KMS API: base + 10 + i.
+    /// The node's own AWS KMS API, which only its doors call: base + i.
+    pub(crate) node_api: SocketAddr,
+    /// The Region's door, where clients call the AWS KMS API and faults are injected: base + 10 + i.
     pub(crate) api: SocketAddr,
     /// gRPC services: base + 20 + i.
     pub(crate) grpc: SocketAddr,
@@ -41,18 +41,11 @@ pub(crate) struct RegionPorts {
     pub(crate) ops: SocketAddr,
 }
 
-impl RegionPorts {
-    /// Returns the address at which the node serves the API, behind the Region's door.
-    pub(crate) fn node_api(&self) -> SocketAddr {
-        SocketAddr::from((NODE_HOST, self.api.port()))
-    }
-}
-
 /// Returns the ports of a Region; `index` counts from 0, so that i = index + 1.
 pub(crate) fn region_ports(base: u16, index: usize) -> Option<RegionPorts> {
     let i = u16::try_from(index).ok()?.checked_add(1)?;
     let at = |offset: u16| Some(loopback(base.checked_add(offset)?.checked_add(i)?));
-    Some(RegionPorts { api: at(10)?, grpc: at(20)?, ops: at(30)? })
+    Some(RegionPorts { node_api: at(0)?, api: at(10)?, grpc: at(20)?, ops: at(30)? })
 }
 
 /// Returns a loopback address.
@@ -63,8 +56,22 @@ pub(crate) fn loopback(port: u16) -> SocketAddr {
 /// All ports of a cluster, held so that no other program takes them before they are used.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    front_door: TcpListener,
-    held: Vec<[TcpListener; 3]>,
+    front_door: Vec<TcpListener>,
+    held: Vec<Held>,
+}
+
+/// The ports of one Region.
+#[derive(Debug)]
+pub(crate) struct Held {
+    door: Vec<TcpListener>,
+    _of_node: [TcpListener; 3],
+}
+
+impl Held {
+    /// Gives up the ports that the node takes, and returns the listeners of the Region's door.
+    pub(crate) fn into_door(self) -> Vec<TcpListener> {
+        self.door
+    }
 }
 
 /// A port that cannot be used.
@@ -77,22 +84,26 @@ pub(crate) struct PortError {
 }
 
 impl Reservation {
-    /// Takes the front door's port and all ports of `regions`.
+    /// Takes the front door's port and all ports of `regions`. Doors listen on loopback, and also at `listen`.
     ///
     /// # Errors
     /// [`PortError`] names the first port that is in use.
-    pub(crate) fn take(base: u16, regions: &[(String, RegionPorts)]) -> Result<Self, PortError> {
-        let front_door = bind(loopback(base), "front door")?;
+    pub(crate) fn take(
+        base: u16,
+        regions: &[(String, RegionPorts)],
+        listen: Option<IpAddr>,
+    ) -> Result<Self, PortError> {
+        let front_door = bind_door(base, listen, "front door")?;
         let mut held = Vec::new();
         for (region, ports) in regions {
-            held.push(hold(region, ports)?);
+            held.push(hold(region, ports, listen)?);
         }
         Ok(Self { front_door, held })
     }
 
     /// Gives up the ports that the nodes take. Returns the listeners of the front door and of each Region's door.
-    pub(crate) fn into_doors(self) -> (TcpListener, Vec<TcpListener>) {
-        (self.front_door, self.held.into_iter().map(|[api, ..]| api).collect())
+    pub(crate) fn into_doors(self) -> (Vec<TcpListener>, Vec<Vec<TcpListener>>) {
+        (self.front_door, self.held.into_iter().map(Held::into_door).collect())
     }
 }
 
@@ -100,12 +111,25 @@ impl Reservation {
 ///
 /// # Errors
 /// [`PortError`] names the first port that is in use.
-pub(crate) fn hold(region: &str, ports: &RegionPorts) -> Result<[TcpListener; 3], PortError> {
-    Ok([
-        bind(ports.api, &format!("API of {region}"))?,
-        bind(ports.grpc, &format!("gRPC of {region}"))?,
-        bind(ports.ops, &format!("operations of {region}"))?,
-    ])
+pub(crate) fn hold(region: &str, ports: &RegionPorts, listen: Option<IpAddr>) -> Result<Held, PortError> {
+    Ok(Held {
+        door: bind_door(ports.api.port(), listen, &format!("API of {region}"))?,
+        _of_node: [
+            bind(ports.grpc, &format!("gRPC of {region}"))?,
+            bind(ports.ops, &format!("operations of {region}"))?,
+            bind(ports.node_api, &format!("node of {region}"))?,
+        ],
+    })
+}
+
+fn bind_door(port: u16, listen: Option<IpAddr>, purpose: &str) -> Result<Vec<TcpListener>, PortError> {
+    let own = loopback(port);
+    let addresses = match listen.map(|host| SocketAddr::new(host, port)) {
+        Some(wanted) if wanted.ip().is_unspecified() => vec![wanted],
+        Some(wanted) if wanted != own => vec![own, wanted],
+        Some(_) | None => vec![own],
+    };
+    addresses.into_iter().map(|address| bind(address, purpose)).collect()
 }
 
 fn bind(address: SocketAddr, purpose: &str) -> Result<TcpListener, PortError> {
@@ -114,6 +138,7 @@ fn bind(address: SocketAddr, purpose: &str) -> Result<TcpListener, PortError> {
         purpose: purpose.to_owned(),
         reason: match error.kind() {
             io::ErrorKind::AddrInUse => "another process is using it (choose other ports with --port)".to_owned(),
+            io::ErrorKind::AddrNotAvailable => format!("{} is no address of this machine", address.ip()),
             _ => error.to_string(),
         },
     })

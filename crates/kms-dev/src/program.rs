@@ -1,6 +1,7 @@
 //! A user's program that runs against a development cluster, and ends before the cluster does.
 
 use super::environment::Environment;
+use super::guard::Watched;
 use rustix::process::{Pid, Signal};
 use std::ffi::OsString;
 use std::io;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use tokio::process::{Child, Command};
 
 /// Time for a program to end after SIGTERM, before it is killed.
-pub const GRACE: Duration = Duration::from_secs(5);
+const GRACE: Duration = Duration::from_secs(5);
 /// Pause between two checks whether the processes of a group have ended.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
@@ -25,7 +26,7 @@ pub struct Launch {
     pub output: Stdio,
     /// Its standard error.
     pub errors: Stdio,
-    /// Whether it reads from the terminal, which only the process group of this process may do. Otherwise it gets a
+    /// Whether it may use the terminal, which only the process group of this process can do. Otherwise it gets a
     /// group of its own, and all processes that it starts end with it.
     pub is_interactive: bool,
 }
@@ -36,6 +37,7 @@ pub struct Program {
     child: Child,
     /// Its process group, if it has its own.
     group: Option<Pid>,
+    watched: Option<Watched>,
 }
 
 impl Launch {
@@ -47,7 +49,7 @@ impl Launch {
         let (name, arguments) = self.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(name);
         command.args(arguments).stdin(self.input).stdout(self.output).stderr(self.errors).kill_on_drop(true);
-        for name in environment.unset {
+        for name in &environment.unset {
             command.env_remove(name);
         }
         command.envs(environment.set.iter().map(|(name, value)| (name, value)));
@@ -56,7 +58,9 @@ impl Launch {
         }
         let cannot = |error: io::Error| io::Error::new(error.kind(), format!("cannot run {}: {error}", name.display()));
         let child = command.spawn().map_err(cannot)?;
-        Ok(Program { group: pid_of(&child).filter(|_| !self.is_interactive), child })
+        let group = pid_of(&child).filter(|_| !self.is_interactive);
+        let watched = group.map(Watched::group).or_else(|| pid_of(&child).map(Watched::process));
+        Ok(Program { child, group, watched })
     }
 }
 
@@ -74,14 +78,6 @@ impl Program {
     /// # Errors
     /// As [`Self::wait`].
     pub async fn stop(&mut self) -> io::Result<ExitStatus> {
-        self.stop_within(GRACE).await
-    }
-
-    /// Like [`Self::stop`], with this time between the two signals.
-    ///
-    /// # Errors
-    /// As [`Self::wait`].
-    pub async fn stop_within(&mut self, grace: Duration) -> io::Result<ExitStatus> {
         self.signal(Signal::TERM);
         let all_ended = async {
             drop(self.child.wait().await);
@@ -89,15 +85,16 @@ impl Program {
                 tokio::time::sleep(POLL_PAUSE).await;
             }
         };
-        if tokio::time::timeout(grace, all_ended).await.is_err() {
+        if tokio::time::timeout(GRACE, all_ended).await.is_err() {
             self.signal(Signal::KILL);
         }
         // The system may now give the group's number to another process.
-        self.group = None;
+        (self.group, self.watched) = (None, None);
         self.child.wait().await
     }
 
-    fn signal(&self, signal: Signal) {
+    /// Sends a signal to the program, and to its whole process group if it has its own.
+    pub fn signal(&self, signal: Signal) {
         // An error means that the processes have ended already.
         let _sent = match (self.group, pid_of(&self.child)) {
             (Some(group), _) => rustix::process::kill_process_group(group, signal),
@@ -126,6 +123,6 @@ pub fn exit_code(status: ExitStatus) -> u8 {
 }
 
 /// Returns the ID of a process that has not been reaped.
-fn pid_of(child: &Child) -> Option<Pid> {
+pub(crate) fn pid_of(child: &Child) -> Option<Pid> {
     Pid::from_raw(i32::try_from(child.id()?).ok()?)
 }

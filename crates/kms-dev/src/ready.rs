@@ -1,35 +1,84 @@
-//! Waits until a node is ready.
+//! Waits until a node is ready, and until a cluster works.
 
+use crate::runtime_file::RuntimeFile;
+use anyhow::Context as _;
+use kms_client::Client;
+use kms_node::node::SEED_STEP;
+use kms_proto::cluster::v1 as pb;
+use kms_types::RegionName;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 
 /// Time between two questions; short because it adds to the start of a development cluster.
 const INTERVAL: Duration = Duration::from_millis(15);
 /// Longest wait for one answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Most bytes that are read of one.
+const ANSWER_BYTES_MAX: u64 = 16 << 10;
+/// Longest wait until a cluster without faults works.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Asks `/readyz` on the operations port until the answer is 200. Returns whether it was before the deadline.
 pub(crate) async fn wait_ready(operations: SocketAddr, deadline: Duration) -> bool {
-    let asking = async {
-        while !is_ready(operations).await {
-            tokio::time::sleep(INTERVAL).await;
-        }
-    };
-    tokio::time::timeout(deadline, asking).await.is_ok()
+    wait_for(operations, deadline, is_ok).await
+}
+
+/// Like [`wait_ready`], but a node that only waits for the seed counts too.
+pub(crate) async fn wait_started(operations: SocketAddr, deadline: Duration) -> bool {
+    wait_for(operations, deadline, |answer| is_ok(answer) || answer.contains(SEED_STEP)).await
 }
 
 /// Asks `/readyz` once.
 pub(crate) async fn is_ready(operations: SocketAddr) -> bool {
-    matches!(tokio::time::timeout(ANSWER_TIMEOUT, ask(operations)).await, Ok(Ok(true)))
+    is_ok(&answer(operations).await)
 }
 
-async fn ask(operations: SocketAddr) -> io::Result<bool> {
-    let mut socket = TcpStream::connect(operations).await?;
-    socket.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await?;
-    let mut status = [0_u8; 12];
-    socket.read_exact(&mut status).await?;
-    Ok(status.ends_with(b" 200"))
+/// Waits until these Regions are ready, and each of them reaches a leader.
+///
+/// # Errors
+/// Names the first Region that is not so in time.
+pub(crate) async fn wait_working(cluster: &RuntimeFile, regions: &[(RegionName, SocketAddr)]) -> anyhow::Result<()> {
+    let client = Client::new(cluster.for_operator()?)?;
+    let deadline = tokio::time::Instant::now() + RECOVERY_TIMEOUT;
+    for (region, operations) in regions {
+        let working = async {
+            wait_ready(*operations, RECOVERY_TIMEOUT).await;
+            while client.change(region, client.operator(region)?.sync(pb::SyncRequest::default())).await.is_err() {
+                sleep(INTERVAL).await;
+            }
+            anyhow::Ok(())
+        };
+        let late = || format!("Region {region} does not work yet; see `meridian status`");
+        tokio::time::timeout_at(deadline, working).await.with_context(late)??;
+    }
+    Ok(())
+}
+
+async fn wait_for(operations: SocketAddr, deadline: Duration, is_enough: fn(&str) -> bool) -> bool {
+    let asking = async {
+        while !is_enough(&answer(operations).await) {
+            sleep(INTERVAL).await;
+        }
+    };
+    timeout(deadline, asking).await.is_ok()
+}
+
+fn is_ok(answer: &str) -> bool {
+    answer.starts_with("HTTP/1.1 200")
+}
+
+/// Returns the whole answer; it is empty if there is none.
+async fn answer(operations: SocketAddr) -> String {
+    let asking = async {
+        let mut socket = TcpStream::connect(operations).await?;
+        socket.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await?;
+        let mut answer = Vec::new();
+        socket.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
+        io::Result::Ok(String::from_utf8_lossy(&answer).into_owned())
+    };
+    timeout(ANSWER_TIMEOUT, asking).await.ok().and_then(Result::ok).unwrap_or_default()
 }

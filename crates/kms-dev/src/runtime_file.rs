@@ -3,7 +3,7 @@
 use anyhow::{Context as _, bail, ensure};
 use kms_client::Cluster;
 use kms_files::files;
-use kms_node::config::{Principal, load_principals, runtime_directory};
+use kms_node::config::{Principal, load_development_principals, runtime_directory};
 use kms_tls::TlsFiles;
 use kms_types::{ClusterId, RegionName};
 use serde::{Deserialize, Serialize};
@@ -61,22 +61,42 @@ impl RuntimeFile {
         TlsFiles { ca: self.ca.clone(), cert, key }
     }
 
-    /// Returns the administrator and the users of the seed, each with its name, its access key ID and its secret.
+    /// Returns whether the cluster's APIs are served with TLS.
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.front_door.starts_with("https:")
+    }
+
+    /// Returns the URL of an API of this cluster at `ip:port`.
+    #[must_use]
+    pub fn url(&self, address: impl std::fmt::Display) -> String {
+        format!("{}://{address}", if self.has_tls() { "https" } else { "http" })
+    }
+
+    /// Returns the users of the seed and of the principals file, each with its name, its access key ID and its secret.
     ///
     /// # Errors
     /// Fails when their files cannot be read.
     pub fn users(&self) -> anyhow::Result<Vec<[String; 3]>> {
-        let administrator = self.first_principal()?;
-        let name = administrator.arn.rsplit('/').next().unwrap_or_default().to_owned();
-
         let mut users = crate::seed::credentials::all(&self.data_dir)?;
-        users.push([name, administrator.access_key, administrator.secret_key.expose().to_owned()]);
+        for principal in load_development_principals(&self.principals_file, None)? {
+            if users.iter().all(|[_, access_key, _]| *access_key != principal.access_key) {
+                let name = principal.arn.rsplit('/').next().unwrap_or_default().to_owned();
+                users.push([name, principal.access_key, principal.secret_key.expose().to_owned()]);
+            }
+        }
         Ok(users)
     }
 
     /// Returns the first principal of the principals file, which is the administrator by default.
-    pub(crate) fn first_principal(&self) -> anyhow::Result<Principal> {
-        load_principals(&self.principals_file, None)?.into_iter().next().context("the principals file is empty")
+    ///
+    /// # Errors
+    /// Fails when the file cannot be read.
+    pub fn first_principal(&self) -> anyhow::Result<Principal> {
+        load_development_principals(&self.principals_file, None)?
+            .into_iter()
+            .next()
+            .context("the principals file is empty")
     }
 
     /// Returns the wanted Region, or the first one if none is wanted.

@@ -17,6 +17,7 @@ mod verdict;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use file::single_fault;
 pub use probe::Probe;
 pub use report::{Report, ReportDirectory, Summary};
 pub use run::{Conditions, conduct};

@@ -1,21 +1,27 @@
-//! Seed files: the keys, users, roles and residency rules with which a development cluster starts.
+//! Seed files: the account, keys, users, roles and residency rules with which a development cluster starts.
 
 mod apply;
+mod check;
 pub(crate) mod credentials;
+mod keys;
+mod local_kms;
+mod material;
 
-use crate::source::{Source, known_region};
-use kms_client::{ClientError, ErrorKind};
-use kms_policy::{DocumentKind, PolicyDocument};
-use kms_types::{AliasName, IamName, KeyId, KeySpec, KeyUsage, RegionName};
+use crate::data_dir::DataDir;
+use crate::principals::{Principals, User};
+use crate::source::Source;
+use kms_client::ClientError;
+use kms_types::RegionName;
 use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet};
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 use std::path::Path;
 use toml::Spanned;
 
 type Text = Spanned<String>;
 
 /// A seed file that has the right form. [`Seed::check`] examines what its values mean.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Seed {
     source: Source,
     file: File,
@@ -25,9 +31,20 @@ pub struct Seed {
     is_built_in: bool,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+/// Shows only the name, because a seed can have secrets.
+impl std::fmt::Debug for Seed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Seed({})", self.source.name)
+    }
+}
+
+#[derive(Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
+    account: Option<Text>,
+    /// A further access key of the administrator.
+    access_key: Option<Text>,
+    secret_key: Option<Text>,
     #[serde(default)]
     key: Vec<Spanned<Key>>,
     #[serde(default)]
@@ -38,26 +55,66 @@ struct File {
     rule: Vec<Spanned<Rule>>,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Key {
     id: Option<Text>,
     aliases: Vec<Text>,
-    /// The first one is the primary Region. Absent for all Regions.
+    /// The first one is the primary Region. Absent for all Regions, or for the first one if this is a single-Region key.
     regions: Option<Vec<Text>>,
     multi_region: Option<bool>,
     description: String,
     spec: Option<Text>,
     usage: Option<Text>,
+    /// Base64 or PEM.
+    material: Option<Text>,
+    /// Whether it has the origin `EXTERNAL`, and waits for an import.
+    external: bool,
     policy: Option<Text>,
+    state: Option<State>,
+    grant: Vec<Spanned<Grant>>,
     tags: BTreeMap<String, String>,
+    #[serde(rename = "in")]
+    by_region: BTreeMap<Text, Regional>,
+}
+
+/// What a key has in one Region.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Regional {
+    aliases: Vec<Text>,
+    policy: Option<Text>,
+    state: Option<State>,
+    grant: Vec<Spanned<Grant>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+enum State {
+    Enabled,
+    Disabled,
+    PendingDeletion,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Grant {
+    name: Option<String>,
+    /// A user or role of the seed, or an ARN.
+    grantee: Text,
+    retiring_principal: Option<Text>,
+    operations: Vec<Text>,
+    context_equals: Option<BTreeMap<String, String>>,
+    context_subset: Option<BTreeMap<String, String>>,
 }
 
 /// A user or a role.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Entity {
     name: Text,
+    /// Only for a user.
+    access_key: Option<Text>,
+    secret_key: Option<Text>,
     /// Only for a role.
     trust: Option<Text>,
     #[serde(default)]
@@ -93,12 +150,16 @@ pub struct Placement {
 }
 
 impl Seed {
-    /// Reads a seed file.
+    /// Reads a seed file. One whose name ends in `.yaml` or `.yml` is that of local-kms.
     ///
     /// # Errors
     /// Names the line of the first mistake in its form.
     pub fn read(path: &Path) -> Result<Self, ClientError> {
-        Self::of(Source::read(path)?)
+        let source = Source::read(path)?;
+        let is_yaml =
+            path.extension().is_some_and(|it| it.eq_ignore_ascii_case("yaml") || it.eq_ignore_ascii_case("yml"));
+        let file = if is_yaml { local_kms::parse(&source)? } else { source.parse()? };
+        Ok(Self::of(source, file))
     }
 
     /// Returns the seed of a scenario that was given none: `alias/app` in every Region.
@@ -110,11 +171,15 @@ impl Seed {
     }
 
     pub(crate) fn built_in(name: &str, text: &str) -> Result<Self, ClientError> {
-        Ok(Self { is_built_in: true, ..Self::of(Source { name: name.to_owned(), text: text.to_owned() })? })
+        let source = Source { name: name.to_owned(), text: text.to_owned() };
+        let file = source.parse()?;
+        Ok(Self { is_built_in: true, ..Self::of(source, file) })
     }
 
-    fn of(source: Source) -> Result<Self, ClientError> {
-        Ok(Self { file: source.parse()?, marker: ("seed.toml", source.text.clone()), source, is_built_in: false })
+    fn of(source: Source, file: File) -> Self {
+        // A digest, because the text can have key material.
+        let marker = ("seed.toml", format!("# SHA-256 {}\n", hex::encode(Sha256::digest(&source.text))));
+        Self { file, marker, source, is_built_in: false }
     }
 
     /// Returns a seed that a cluster with this empty file has, even if another version has written it.
@@ -124,7 +189,9 @@ impl Seed {
 
     /// Returns whether an earlier start has applied the same seed to the cluster in this directory.
     pub(crate) fn is_applied(&self, directory: &Path) -> bool {
-        std::fs::read_to_string(directory.join(self.marker.0)).is_ok_and(|applied| applied == self.marker.1)
+        // Earlier versions have kept the text itself.
+        let applied = std::fs::read_to_string(directory.join(self.marker.0));
+        applied.is_ok_and(|applied| applied == self.marker.1 || applied == self.source.text)
     }
 
     /// Returns whether the seed declares this user.
@@ -139,160 +206,69 @@ impl Seed {
         self.file.key.iter().map(|key| key.get_ref().placement(regions)).collect()
     }
 
-    /// Checks the seed for a cluster of these Regions.
+    /// Returns the text of the file.
+    pub(crate) fn text(&self) -> &str {
+        &self.source.text
+    }
+
+    /// Writes the account and the access keys that the seed fixes into the cluster's principals file, before a node starts.
     ///
     /// # Errors
-    /// Names the line of the first mistake.
-    pub fn check(&self, regions: &[RegionName]) -> Result<(), ClientError> {
-        // A built-in seed has no mistakes, so the command line has chosen Regions that do not fit it.
-        let blame = |error: ClientError| ClientError::new(ErrorKind::InvalidArgument, error.to_string());
-        self.check_file(regions).map_err(|error| if self.is_built_in { blame(error) } else { error })
-    }
+    /// Fails if the cluster has the user's own principals file instead.
+    pub(crate) fn fix_principals(&self, data: &DataDir, has_own_file: bool) -> anyhow::Result<()> {
+        let File { account, access_key, secret_key, user: declared, .. } = &self.file;
+        let mut users = Vec::new();
+        for user in declared.iter().map(Spanned::get_ref) {
+            let Some(access_key) = pair(&user.access_key, &user.secret_key) else { continue };
+            let policies = user.policies.values().map(Text::to_string).collect();
+            users.push(User { name: user.name.to_string(), access_key, policies, tags: user.tags.clone() });
+        }
 
-    fn check_file(&self, regions: &[RegionName]) -> Result<(), ClientError> {
-        let (source, mut taken) = (&self.source, BTreeSet::new());
-        for key in &self.file.key {
-            self.check_key(key, regions, &mut taken)?;
+        let account = account.as_ref().map(Text::to_string);
+        let fixed = Principals { account, administrator: pair(access_key, secret_key), users };
+        if fixed.account.is_none() && fixed.administrator.is_none() && fixed.users.is_empty() {
+            return Ok(());
         }
-        for (kind, entities) in [("user", &self.file.user), ("role", &self.file.role)] {
-            let mut names = BTreeSet::new();
-            for Entity { name, trust, policies, .. } in entities.iter().map(Spanned::get_ref) {
-                source
-                    .convert(name, |name| IamName::parse_principal(name).or(Err("this is no name that IAM allows")))?;
-                if !names.insert(name.get_ref().to_lowercase()) {
-                    return Err(source.mistake(name, format_args!("the {kind} {name} is declared twice")));
-                }
-                for (name, policy) in policies {
-                    IamName::parse(name)
-                        .map_err(|_invalid| source.mistake(policy, "this is no name that IAM allows"))?;
-                    source.convert(policy, |text| PolicyDocument::parse(text, DocumentKind::Identity))?;
-                }
-                match trust {
-                    Some(trust) if kind == "user" => return Err(source.mistake(trust, "only a role has `trust`")),
-                    Some(trust) => {
-                        drop(source.convert(trust, |text| PolicyDocument::parse(text, DocumentKind::Trust))?)
-                    }
-                    None => {}
-                }
-            }
+        if has_own_file {
+            return Err(self.source.wrong("`account` and `access_key` cannot be combined with --principals").into());
         }
-        for region in self.file.rule.iter().flat_map(|rule| &rule.get_ref().allow) {
-            source.convert(region, |name| known_region(regions, name))?;
-        }
-        Ok(())
+        data.write_principals(&fixed)
     }
+}
 
-    /// `taken` has the IDs, and the aliases with their Regions, of the keys before this one.
-    fn check_key(
-        &self,
-        table: &Spanned<Key>,
-        regions: &[RegionName],
-        taken: &mut BTreeSet<String>,
-    ) -> Result<(), ClientError> {
-        let (source, key) = (&self.source, table.get_ref());
-        let mut own = BTreeSet::new();
-        for region in key.regions.iter().flatten() {
-            if !own.insert(source.convert(region, |name| known_region(regions, name))?) {
-                return Err(source.mistake(region, format_args!("{region} is named twice")));
-            }
-        }
-        let placement = key.placement(regions);
-        let is_multi_region = key.is_multi_region(&placement);
-        if placement.names.is_empty() {
-            return Err(source.mistake(table, "a key needs `aliases` or an `id`"));
-        }
-        if placement.regions.is_empty() || placement.regions.len() > 1 && !is_multi_region {
-            return Err(source.mistake(table, "`regions` must name one Region, or several for a multi-Region key"));
-        }
-        if let Some(id) = &key.id {
-            let parsed = KeyId::parse(id.get_ref()).ok().filter(|id| id.is_multi_region() == is_multi_region);
-            if parsed.is_none() {
-                let form = "an ID is a UUID, or for a multi-Region key `mrk-` and 32 hex digits, in lower case";
-                return Err(source.mistake(id, form));
-            }
-            if !taken.insert(id.to_string()) {
-                return Err(source.mistake(id, "another key has this ID"));
-            }
-        }
-        for alias in &key.aliases {
-            if !AliasName::parse(alias.get_ref()).is_ok_and(|alias| !alias.is_reserved()) {
-                return Err(source.mistake(alias, format_args!("`{alias}` is no alias such as alias/orders")));
-            }
-            if let Some(region) = placement.regions.iter().find(|region| !taken.insert(format!("{region} {alias}"))) {
-                return Err(source.mistake(alias, format_args!("{alias} is declared twice for {region}")));
-            }
-        }
-        let spec = key.spec.as_ref().map(|spec| {
-            source.convert(spec, |spec| KeySpec::parse(spec).or(Err("this is no key spec such as RSA_2048")))
-        });
-        let usage = key.usage.as_ref().map(|usage| {
-            source.convert(usage, |usage| KeyUsage::parse(usage).or(Err("this is no key usage such as SIGN_VERIFY")))
-        });
-        let spec = spec.transpose()?.unwrap_or(KeySpec::SymmetricDefault);
-        let usage = usage.transpose()?.or((spec == KeySpec::SymmetricDefault).then_some(KeyUsage::EncryptDecrypt));
-        if !usage.is_some_and(|usage| spec.usages().contains(&usage)) {
-            let usages: Vec<&str> = spec.usages().iter().map(|usage| usage.as_str()).collect();
-            return Err(source.mistake(table, format_args!("{spec} needs the `usage` {}", usages.join(" or "))));
-        }
-        if let Some(policy) = &key.policy {
-            source.convert(policy, |text| PolicyDocument::parse(text, DocumentKind::Key))?;
-        }
-        Ok(())
-    }
+/// Returns an access key with its secret, if both are there.
+fn pair(access_key: &Option<Text>, secret_key: &Option<Text>) -> Option<[String; 2]> {
+    Some([access_key.as_ref()?.to_string(), secret_key.as_ref()?.to_string()])
 }
 
 impl Key {
     fn placement(&self, regions: &[RegionName]) -> Placement {
-        let all = || regions.iter().map(RegionName::to_string).collect();
+        let most = if self.declared_multi_region() == Some(false) { 1 } else { regions.len() };
+        let usual = || regions.iter().take(most).map(RegionName::to_string).collect();
         Placement {
             names: self.aliases.iter().chain(&self.id).map(Text::to_string).collect(),
-            regions: self.regions.as_ref().map_or_else(all, |own| own.iter().map(Text::to_string).collect()),
+            regions: self.regions.as_ref().map_or_else(usual, |own| own.iter().map(Text::to_string).collect()),
         }
     }
 
+    fn declared_multi_region(&self) -> Option<bool> {
+        self.multi_region.or(self.id.as_ref().map(|id| id.get_ref().starts_with("mrk-")))
+    }
+
     fn is_multi_region(&self, placement: &Placement) -> bool {
-        let of_id = self.id.as_ref().map(|id| id.get_ref().starts_with("mrk-"));
-        self.multi_region.or(of_id).unwrap_or(placement.regions.len() > 1)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn checked(text: &str) -> Result<(), String> {
-        let regions = crate::DEFAULT_REGIONS.map(|name| RegionName::parse(name).unwrap());
-        Seed::built_in("keys.toml", text).and_then(|seed| seed.check(&regions)).map_err(|error| error.to_string())
+        self.declared_multi_region().unwrap_or(placement.regions.len() > 1)
     }
 
-    #[test]
-    fn the_built_in_seeds_have_no_mistake() {
-        checked(include_str!("../seeds/demo.toml")).unwrap();
-        checked(include_str!("../seeds/scenario.toml")).unwrap();
-    }
-
-    #[test]
-    fn a_mistake_is_named_with_its_line() {
-        let uuid = "id = '1234abcd-12ab-34cd-56ef-1234567890ab'";
-        for (text, expected) in [
-            ("[[key]]\nalias = 'alias/a'", "line 2: unknown field `alias`"),
-            ("\n[[key]]\ndescription = 'x'", "line 2: a key needs `aliases` or an `id`"),
-            ("[[key]]\naliases = ['orders']", "line 2: `orders` is no alias"),
-            ("[[key]]\naliases = ['alias/aws/s3']", "line 2: `alias/aws/s3` is no alias"),
-            ("[[key]]\naliases = ['alias/a']\n[[key]]\naliases = ['alias/a']", "line 4: alias/a is declared twice"),
-            ("[[key]]\naliases = ['alias/a']\nregions = ['mars-1']", "line 3: there is no Region mars-1"),
-            ("[[key]]\naliases = ['alias/a']\nregions = []", "line 1: `regions` must name one"),
-            ("[[key]]\nid = 'mrk-1'", "line 2: an ID is a UUID"),
-            (&format!("[[key]]\n{uuid}"), "line 1: `regions` must name one Region"),
-            (&format!("[[key]]\n{uuid}\nmulti_region = true"), "line 2: an ID is a UUID"),
-            ("[[key]]\naliases = ['alias/a']\nspec = 'HMAC_256'", "line 1: HMAC_256 needs the `usage` GENERATE_VERIFY"),
-            ("[[key]]\naliases = ['alias/a']\npolicy = '{'", "line 3: Policy document is not valid JSON"),
-            ("[[user]]\nname = 'a b'", "line 2: this is no name"),
-            ("[[role]]\nname = 'a'\n[[role]]\nname = 'A'", "line 4: the role A is declared twice"),
-            ("[[user]]\nname = 'a'\ntrust = '{}'", "line 3: only a role"),
-        ] {
-            let error = checked(text).unwrap_err();
-            assert!(error.starts_with(&format!("keys.toml: {expected}")), "{text}: {error}");
+    /// Returns what the key has in one Region. The Region's own policy and state replace the key's; its aliases and grants
+    /// are added.
+    fn in_region(&self, region: &str) -> Regional {
+        let own = self.by_region.iter().find(|(name, _)| name.get_ref() == region);
+        let own = own.map(|(_, own)| own.clone()).unwrap_or_default();
+        Regional {
+            aliases: [self.aliases.clone(), own.aliases].concat(),
+            policy: own.policy.or_else(|| self.policy.clone()),
+            state: own.state.or(self.state),
+            grant: [self.grant.clone(), own.grant].concat(),
         }
     }
 }

@@ -12,7 +12,7 @@ use toml::Spanned;
 const BYTES_MAX: usize = 1 << 20;
 
 /// The text of a file, and its name for messages.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Source {
     pub(crate) name: String,
     pub(crate) text: String,
@@ -27,6 +27,11 @@ impl Source {
             0..=BYTES_MAX => Ok(source),
             bytes => Err(source.wrong(format_args!("has {bytes} bytes, and the limit is {BYTES_MAX} bytes"))),
         }
+    }
+
+    /// Returns a text that no person has seen, so that its mistakes have no place.
+    pub(crate) const fn unnamed(text: String) -> Self {
+        Self { name: String::new(), text }
     }
 
     /// Parses the text.
@@ -46,7 +51,8 @@ impl Source {
 
     /// Returns the error for a mistake in a value or a table.
     pub(crate) fn mistake<T>(&self, of: &Spanned<T>, message: impl Display) -> ClientError {
-        ClientError::new(ErrorKind::Configuration, format!("{}: {message}", self.place(of)))
+        let place = if self.name.is_empty() { String::new() } else { self.place(of) + ": " };
+        ClientError::new(ErrorKind::Configuration, format!("{place}{message}"))
     }
 
     /// Converts a text, or returns the error for its line.

@@ -2,28 +2,28 @@
 
 use super::chaos_socket::RegionStatus;
 use super::data_dir::DataDir;
+use super::guard::Watched;
 use super::ports::RegionPorts;
+use super::program::pid_of;
 use anyhow::{Context as _, bail};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use kms_node::config::Variables;
 use kms_node::node::removal::MARKER as REMOVED;
 use kms_types::RegionName;
-use rustix::fd::OwnedFd;
-use rustix::process::{Pid, PidfdFlags, Signal};
-use std::io;
+use rustix::process::{Pid, Signal};
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{ExitStatus, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::{Child, Command};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// How the supervisor runs a Region.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) region: RegionName,
-    /// Number of the node, by which its process is known.
     pub(crate) node_id: u64,
     pub(crate) config: PathBuf,
     pub(crate) ports: RegionPorts,
@@ -59,8 +59,6 @@ pub(crate) struct Supervisor {
     /// Shows a message to the person who runs the cluster.
     note: fn(String),
     nodes: Vec<Node>,
-    /// Ends of processes, by node number.
-    exits: JoinSet<(u64, io::Result<ExitStatus>)>,
     routes: watch::Sender<Vec<Route>>,
 }
 
@@ -68,8 +66,15 @@ pub(crate) struct Supervisor {
 struct Node {
     plan: Plan,
     state: ProcessState,
-    /// The process until it has been reaped. A descriptor, because a number may be given to another process.
-    process: Option<(Pid, OwnedFd)>,
+    process: Option<Process>,
+}
+
+/// A process that has not been reaped, so its number is still its own.
+#[derive(Debug)]
+struct Process {
+    child: Child,
+    pid: Pid,
+    _watched: Watched,
 }
 
 /// Time for a node to end in good order before it is killed.
@@ -89,7 +94,7 @@ impl Supervisor {
         let node = |plan| Node { plan, state: ProcessState::Killed, process: None };
         let nodes: Vec<Node> = plans.into_iter().map(node).collect();
         let routes = watch::Sender::new(nodes.iter().map(Node::route).collect());
-        Ok(Self { program, note, nodes, exits: JoinSet::new(), routes })
+        Ok(Self { program, note, nodes, routes })
     }
 
     /// Returns the Regions with the states of their processes.
@@ -160,21 +165,21 @@ impl Supervisor {
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("cannot start the node of {}", node.plan.region))?;
-        let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
-        let pid = pid.context("a node ended at once")?;
-        // Not reaped yet, so the number is still this child's.
-        let descriptor = rustix::process::pidfd_open(pid, PidfdFlags::empty())?;
-        node.process = Some((pid, descriptor));
-        self.exits.spawn(wait(node.plan.node_id, child));
+        let pid = pid_of(&child).context("a node ended at once")?;
+        node.process = Some(Process { child, pid, _watched: Watched::process(pid) });
         self.set_state(index, ProcessState::Running);
         Ok(())
     }
 
     /// Waits until a process has ended, and reports an unexpected end. Never returns when none is alive.
     pub(crate) async fn reap(&mut self) {
-        let Some(ended) = self.exits.join_next().await else { return std::future::pending().await };
-        let Ok((node_id, status)) = ended else { return };
-        let Some(index) = self.nodes.iter().position(|node| node.plan.node_id == node_id) else { return };
+        let mut ends = FuturesUnordered::new();
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            ends.extend(node.process.as_mut().map(|process| async move { (index, process.child.wait().await) }));
+        }
+        let Some((index, status)) = ends.next().await else { return std::future::pending().await };
+        drop(ends);
+
         let Some(node) = self.nodes.get_mut(index) else { return };
         node.process = None;
         if node.state == ProcessState::Killed {
@@ -289,7 +294,7 @@ impl Supervisor {
             region: node.plan.region.to_string(),
             state: node.state.word().to_owned(),
             node_id: node.plan.node_id,
-            pid: node.process.as_ref().map(|(pid, _)| pid.as_raw_nonzero().get()),
+            pid: node.process.as_ref().map(|process| process.pid.as_raw_nonzero().get()),
             api: node.plan.ports.api.to_string(),
             grpc: node.plan.ports.grpc.to_string(),
             ops: node.plan.ports.ops.to_string(),
@@ -329,8 +334,7 @@ impl Supervisor {
 
     fn signal(&self, index: usize, signal: Signal) -> anyhow::Result<()> {
         let process = self.nodes.get(index).and_then(|node| node.process.as_ref());
-        let (_, descriptor) = process.context("the process has ended")?;
-        Ok(rustix::process::pidfd_send_signal(descriptor, signal)?)
+        Ok(rustix::process::kill_process(process.context("the process has ended")?.pid, signal)?)
     }
 
     fn index(&self, region: &str) -> anyhow::Result<usize> {
@@ -369,7 +373,7 @@ impl Supervisor {
 
 impl Node {
     fn route(&self) -> Route {
-        Route { region: self.plan.region.clone(), api: self.plan.ports.node_api(), state: self.state }
+        Route { region: self.plan.region.clone(), api: self.plan.ports.node_api, state: self.state }
     }
 }
 
@@ -383,8 +387,4 @@ impl ProcessState {
             Self::Left => "left",
         }
     }
-}
-
-async fn wait(node_id: u64, mut child: Child) -> (u64, io::Result<ExitStatus>) {
-    (node_id, child.wait().await)
 }

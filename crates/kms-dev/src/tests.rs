@@ -264,8 +264,8 @@ async fn front_door_sends_each_request_unchanged_to_its_region() {
     let (states, watched) = watch::channel(routes([ProcessState::Running, ProcessState::Running]));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let mut doors = Doors::new(watched, Arc::default());
-    doors.open(None, listener).unwrap();
+    let mut doors = Doors::new(watched, Arc::default(), None, drop).unwrap();
+    doors.open(None, vec![listener]).unwrap();
 
     let answer = ask(address, Some("eu-west-1")).await;
     assert!(answer.contains("\r\n\r\neu\nPOST /?x=%20y HTTP/1.1\r\n"), "{answer}");
@@ -312,7 +312,7 @@ async fn control_socket_is_private_and_refuses_nonsense() {
 fn port_in_use_is_named() {
     let holder = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let base = holder.local_addr().unwrap().port();
-    let error = Reservation::take(base, &[]).unwrap_err().to_string();
+    let error = Reservation::take(base, &[], None).unwrap_err().to_string();
     assert!(error.contains(&format!("port {base} (front door)")), "{error}");
     let ports = ports::region_ports(8700, 2).unwrap();
     assert_eq!((ports.api.port(), ports.grpc.port(), ports.ops.port()), (8713, 8723, 8733));

@@ -1,5 +1,9 @@
 //! The faults that strike clients' calls to a Region.
 
+mod injected_error;
+
+pub use injected_error::InjectedError;
+
 use crate::record::Record;
 use kms_aws::StsOperation;
 use kms_types::{KmsOperation, RegionName};
@@ -41,40 +45,15 @@ pub enum Effect {
     },
     /// It gets AWS's error for too many requests.
     Throttle,
-    /// It gets a server error.
+    /// It gets an error of AWS.
     Fail {
         /// Which one.
-        error: ServerError,
+        error: InjectedError,
     },
     /// It never reaches the Region. Its connection stays silent until the fault ends, and is closed then.
     Silence,
     /// It takes effect, and its connection is closed without the answer.
     LoseAnswers,
-}
-
-/// A server error of AWS.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ServerError {
-    /// `InternalFailure`, with status 500.
-    #[default]
-    Internal,
-    /// `ServiceUnavailableException`, with status 503.
-    Unavailable,
-}
-
-impl ServerError {
-    /// Parses `internal` or `unavailable`.
-    ///
-    /// # Errors
-    /// Says what is allowed.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        match text {
-            "internal" => Ok(Self::Internal),
-            "unavailable" => Ok(Self::Unavailable),
-            _ => Err("must be `internal` or `unavailable`".to_owned()),
-        }
-    }
 }
 
 /// Checks the name of an operation that a fault applies to.
@@ -123,8 +102,7 @@ impl fmt::Display for CallFault {
         match self.effect {
             Effect::Delay { ms } => write!(f, "take {ms} ms longer."),
             Effect::Throttle => f.write_str("are throttled."),
-            Effect::Fail { error: ServerError::Internal } => f.write_str("fail with status 500."),
-            Effect::Fail { error: ServerError::Unavailable } => f.write_str("fail with status 503."),
+            Effect::Fail { error } => write!(f, "fail with {error}."),
             Effect::Silence => f.write_str("get no answer."),
             Effect::LoseAnswers => f.write_str("take effect, but their answers are lost."),
         }

@@ -10,7 +10,7 @@ use tonic::{Code, Response, Status};
 /// Path of the users that exist for a drill.
 const PATH: &str = "/meridian-drill/";
 
-/// The calls need the right `failover`. A Region of an earlier version has only those for administrators.
+/// The calls need the permission `failover`. A Region of an earlier version has only those for administrators.
 #[derive(Debug)]
 pub(crate) struct Users {
     drills: DrillsClient,

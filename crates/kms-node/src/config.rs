@@ -26,7 +26,10 @@ pub use node_toml::{
     Limits, LogConfig, LogFormat, MemoryKey, NodeConfig, Peer, RaftConfig, RateQuotas, RootKeyProvider,
     TelemetryConfig, TokenKey, XksConfig, is_otlp_endpoint, parse_duration, parse_quota,
 };
-pub use principals::{NO_PRINCIPALS, Principal, load_principals, parse_principals, principals_fingerprint};
+pub use principals::{
+    NO_PRINCIPALS, Principal, is_access_key, load_development_principals, load_principals, parse_principals,
+    principals_fingerprint,
+};
 pub use private_file::read_private_text;
 pub use problems::{ConfigError, Problem};
 pub use root_key::{RootKeyError, create_root_key, root_key_file_fingerprint};

@@ -73,6 +73,7 @@ pub use process::system;
 use process::tasks::{Deaths, Tasks};
 use process::{Process, kept_socket};
 use reload::Reload;
+pub use settling::{SEED_MARKER, SEED_STEP};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -443,7 +444,7 @@ fn settings(
     settings.quotas = config.quotas;
     settings.requests_max = config.limits.requests_max;
     settings.turn_deadline = config.limits.api_request_timeout / 2;
-    settings.chosen_key_ids = config.is_development;
+    settings.lets_callers_choose = config.is_development;
     settings.key_series = config.key_series;
     settings.unknown_principals = config.unknown_principals;
     settings.uses_tracked_since = last_uses::tracked_since(store, clock)?;

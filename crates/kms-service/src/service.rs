@@ -46,8 +46,8 @@ pub struct ServiceConfig {
     pub attestation: Arc<AttestationVerifier>,
     /// Whether names without a principal are accepted in policies and grants. Default yes.
     pub unknown_principals: UnknownPrincipals,
-    /// Whether a tag of `CreateKey` can choose the key's ID. Only for development clusters. Default no.
-    pub chosen_key_ids: bool,
+    /// Whether tags of `CreateKey` can choose the key's ID and material. Only for development clusters. Default no.
+    pub lets_callers_choose: bool,
 }
 
 impl ServiceConfig {
@@ -67,7 +67,7 @@ impl ServiceConfig {
             peer_deadline: Duration::from_secs(1),
             attestation: Arc::new(AttestationVerifier::new(TrustRoots::default())),
             unknown_principals: UnknownPrincipals::default(),
-            chosen_key_ids: false,
+            lets_callers_choose: false,
         }
     }
 }
@@ -233,6 +233,7 @@ impl Service {
         &self.unresolved
     }
 
+    /// Returns the keyring, which uses material without asking who calls. No transport may expose it.
     pub fn keyring(&self) -> &Arc<Keyring> {
         &self.keyring
     }

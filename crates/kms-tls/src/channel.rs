@@ -208,8 +208,7 @@ pub enum ChannelError {
 /// Settings of every connection within the cluster: small messages are sent immediately, unreachable peers are noticed.
 pub fn tune(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
-    rustix::net::sockopt::set_tcp_user_timeout(socket, TCP_USER_TIMEOUT_MS)?;
-    Ok(())
+    kms_platform::limit_unacknowledged(socket, TCP_USER_TIMEOUT_MS)
 }
 
 async fn socket_for(cargo: Cargo, address: SocketAddr) -> io::Result<TcpStream> {

@@ -100,6 +100,12 @@ enum Command {
 
 /// Runs the command line of this process.
 pub(crate) fn main() -> ExitCode {
+    // Not a subcommand, because completions and the manual would offer it.
+    if std::env::args_os().skip(1).eq([kms_dev::guard::COMMAND]) {
+        kms_dev::guard::serve();
+        return ExitCode::SUCCESS;
+    }
+
     let started = tokio::time::Instant::now();
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,

@@ -3,6 +3,7 @@
 
 use super::value::{Entries, Json};
 use kms_audit::{Elements, Member as M};
+use kms_service::Service;
 use kms_types::{KeyRef, Timestamp};
 use std::borrow::Cow;
 
@@ -117,8 +118,12 @@ const LIST_MAX: usize = 100;
 
 /// Adds the permitted members of an object.
 pub(super) fn elements(mut shown: Elements<'static>, entries: &Entries<'_>) -> Elements<'static> {
+    let is_material_tag = entries
+        .iter()
+        .any(|(name, value)| name.as_text() == Some("TagKey") && value.as_text() == Some(Service::CHOSEN_MATERIAL_TAG));
     for (name, value) in entries {
-        if let Some(member) = name.as_text().and_then(member) {
+        if let Some(member) = name.as_text().and_then(member).filter(|member| !is_material_tag || *member == M::TAG_KEY)
+        {
             shown = add(shown, member, value);
         }
     }

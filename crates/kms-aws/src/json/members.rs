@@ -5,13 +5,14 @@ mod grants;
 
 use super::blob_codec;
 use super::constraint::{
-    GRANT_TOKEN, KEY_MATERIAL_ID, REGION, TAG_KEY, TAG_VALUE, TextConstraint, length_at_least, length_at_most,
-    no_secret, not_null, sentence, value_at_least, value_at_most,
+    CHOSEN_MATERIAL, GRANT_TOKEN, KEY_MATERIAL_ID, REGION, TAG_KEY, TAG_VALUE, TextConstraint, length_at_least,
+    length_at_most, no_secret, not_null, sentence, value_at_least, value_at_most,
 };
 use super::value::{Entries, Json};
 use crate::{Fault, WireError};
 use base64::Engine as _;
 use kms_audit::Elements;
+use kms_service::Service;
 use kms_service::{KmsError, Recipient, Validation};
 use kms_types::{EncryptionContext, KeyMaterialId, RegionName, Timestamp};
 use std::borrow::Cow;
@@ -242,6 +243,15 @@ impl<'a> Members<'a> {
 
     /// Reads `Tags`, pairs of key and value.
     pub(crate) fn tags(&mut self) -> Vec<(String, String)> {
+        self.tags_with(|_| &TAG_VALUE)
+    }
+
+    /// Reads `Tags` of `CreateKey`, one of which may hold a private key. The service refuses that outside development.
+    pub(crate) fn tags_of_new_key(&mut self) -> Vec<(String, String)> {
+        self.tags_with(|key| if key == Some(Service::CHOSEN_MATERIAL_TAG) { &CHOSEN_MATERIAL } else { &TAG_VALUE })
+    }
+
+    fn tags_with(&mut self, value_of: fn(Option<&str>) -> &'static TextConstraint) -> Vec<(String, String)> {
         let name = "Tags";
         let Some(elements) = list(&self.entries, name, &mut self.faults) else { return Vec::new() };
         let mut tags = Vec::with_capacity(elements.len().min(64));
@@ -267,7 +277,9 @@ impl<'a> Members<'a> {
                     None
                 }
             };
-            if let (Some(key), Some(value)) = (field("TagKey", &TAG_KEY), field("TagValue", &TAG_VALUE)) {
+            let key = field("TagKey", &TAG_KEY);
+            let value = field("TagValue", value_of(key.as_deref()));
+            if let (Some(key), Some(value)) = (key, value) {
                 tags.push((key, value));
             }
         }

@@ -23,7 +23,7 @@ impl WireOperation for Wire {
             origin: choices::origin(members),
             custom_key_store_id: members.text("CustomKeyStoreId", &CUSTOM_KEY_STORE_ID),
             bypass_policy_lockout_safety_check: members.boolean("BypassPolicyLockoutSafetyCheck"),
-            tags: members.tags(),
+            tags: members.tags_of_new_key(),
             multi_region: members.boolean("MultiRegion").unwrap_or_default(),
             xks_key_id: members.text("XksKeyId", &XKS_KEY_ID),
         }

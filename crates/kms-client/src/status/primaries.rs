@@ -15,7 +15,9 @@ pub(crate) fn unreachable(answers: &[StatusAnswer]) -> Option<&BTreeMap<String, 
 pub(crate) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
     let sentence = |(region, keys): (&String, &u64)| {
         let keys = text::counted(*keys, "key");
-        format!("{region} is unreachable, and the primary Region of {keys}. Leave it: meridian promote --from {region}")
+        format!(
+            "{region} is unreachable, and the primary Region of {keys}. To fail over, run: meridian promote --from {region}"
+        )
     };
     unreachable(answers).into_iter().flatten().map(sentence).collect()
 }

@@ -7,7 +7,7 @@ use super::{FIRST_REQUEST_TIMEOUT, LIMITS, Routes, read};
 use crate::record::{Arrival, Content, ErrorCode, Leg, Outcome, SdkMarks};
 use crate::runtime_file::{RegionEndpoints, RuntimeFile};
 use crate::supervisor::ProcessState;
-use crate::traffic::{Effect, SILENCE_MAX, ServerError, known_operation};
+use crate::traffic::{Effect, InjectedError, SILENCE_MAX, known_operation};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::FutureExt as _;
@@ -137,10 +137,14 @@ impl GrpcDoor {
         let answer = match strikes.wait().await {
             None | Some(Effect::Delay { .. }) => exchange.await,
             Some(Effect::Throttle) => Err(injected(Code::ResourceExhausted, "ThrottlingException")),
-            Some(Effect::Fail { error: ServerError::Internal }) => {
+            Some(Effect::Fail { error: InjectedError::Internal }) => {
                 Err(injected(Code::Internal, "KMSInternalException"))
             }
-            Some(Effect::Fail { error: ServerError::Unavailable }) => {
+            Some(Effect::Fail { error: InjectedError::Code(aws_code, status) }) => {
+                let code = if status.is_server_error() { Code::Unavailable } else { Code::FailedPrecondition };
+                Err(injected(code, aws_code))
+            }
+            Some(Effect::Fail { error: InjectedError::Unavailable }) => {
                 Err(injected(Code::Unavailable, "ServiceUnavailableException"))
             }
             Some(Effect::Silence) => Err(self.unreachable()),

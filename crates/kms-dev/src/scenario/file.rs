@@ -4,7 +4,7 @@ use super::{Action, Expect, Scenario, Setting, Timed};
 use crate::chaos_socket::ChaosRequest;
 use crate::faults::groups_of;
 use crate::source::{Source, known_region};
-use crate::traffic::{CallFault, DELAY_MS_MAX, Effect, ServerError, parse_operation};
+use crate::traffic::{CallFault, DELAY_MS_MAX, Effect, InjectedError, parse_operation};
 use kms_client::ClientError;
 use kms_node::config::parse_duration;
 use kms_types::RegionName;
@@ -135,6 +135,22 @@ pub(super) fn parse(source: &Source, name: String, setting: Setting<'_>) -> Chec
     })
 }
 
+/// Reads one fault from a JSON object with the keys of a step. Returns it with its length, if it has one.
+pub(crate) fn single_fault(json: &[u8], regions: &[RegionName]) -> Result<(ChaosRequest, Option<Duration>), String> {
+    let keys = serde_json::from_slice::<toml::Table>(json);
+    let mut keys = keys.map_err(|error| format!("the body must be a JSON object without nulls: {error}"))?;
+    keys.insert("at".to_owned(), "0s".into());
+    // Only a TOML text gives the values their places.
+    let source = Source::unnamed(keys.to_string());
+    let step = Spanned::new(0..0, toml::from_str::<Step>(&source.text).map_err(|error| error.message().to_owned())?);
+
+    let region = regions.first().ok_or("the cluster has no Region")?;
+    let reader = Reader { source: &source, setting: Setting { regions, region, keys: &[] } };
+    let (_, fault) = reader.request(&step).map_err(|mistake| mistake.to_string())?;
+    let length = step.get_ref().length.as_ref().map(|length| reader.time(length, Duration::from_millis(1)));
+    Ok((fault, length.transpose().map_err(|mistake| mistake.to_string())?))
+}
+
 struct Reader<'a> {
     source: &'a Source,
     setting: Setting<'a>,
@@ -142,6 +158,14 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     fn fault(&self, table: &Spanned<Step>) -> Checked<Timed> {
+        let (step, (name, fault)) = (table.get_ref(), self.request(table)?);
+        let length = step.length.as_ref().ok_or_else(|| self.source.mistake(table, "this step needs `for`"))?;
+        let length = self.time(length, Duration::from_millis(1))?;
+        Ok(Timed { at: self.time(&step.at, Duration::ZERO)?, length, name, fault })
+    }
+
+    /// Returns the name of a step's fault, and the request that causes it.
+    fn request(&self, table: &Spanned<Step>) -> Checked<(&'static str, ChaosRequest)> {
         let (source, step) = (self.source, table.get_ref());
         let needs = |key: &str| source.mistake(table, format_args!("this step needs `{key}`"));
         let written = step.fault.as_ref().ok_or_else(|| needs("fault` or `action"))?;
@@ -179,12 +203,11 @@ impl Reader<'_> {
             "silence" => self.calls(step, region, Effect::Silence)?,
             "lose-answers" => self.calls(step, region, Effect::LoseAnswers)?,
             _ => {
-                let error = step.error.as_ref().map(|error| source.convert(error, ServerError::parse)).transpose()?;
+                let error = step.error.as_ref().map(|error| source.convert(error, InjectedError::parse)).transpose()?;
                 self.calls(step, region, Effect::Fail { error: error.unwrap_or_default() })?
             }
         };
-        let length = self.time(step.length.as_ref().ok_or_else(|| needs("for"))?, Duration::from_millis(1))?;
-        Ok(Timed { at: self.time(&step.at, Duration::ZERO)?, length, name, fault })
+        Ok((name, fault))
     }
 
     fn calls(&self, step: &Step, region: String, effect: Effect) -> Checked<ChaosRequest> {

@@ -61,9 +61,7 @@ pub async fn conduct(
 
     let mut doors = JoinSet::new();
     let addresses = open_doors(running, conditions.agent, &mut doors).await?;
-    let mut environment = (conditions.environment)(&addresses)?;
-    // Vault's seal ignores `AWS_ENDPOINT_URL`, and would call AWS.
-    environment.set.push(("AWS_KMS_ENDPOINT".to_owned(), addresses.front_door));
+    let environment = (conditions.environment)(&addresses)?;
 
     let seen = Mutex::new(Observed {
         faults: vec![None; scenario.faults.len()],
@@ -97,7 +95,7 @@ pub async fn conduct(
     seen.date_back(scenario);
     match seen.exits.last() {
         Some(exit) if exit.is_stopped => journal.step_at(exit.at, "end", "The program gets SIGTERM."),
-        Some(exit) => journal.step_at(exit.at, "exit", format!("The program ends with exit code {}.", exit.code)),
+        Some(exit) => journal.step_at(exit.at, "exit", format!("The program exits with code {}.", exit.code)),
         None => {}
     }
     Ok(Report::of(scenario, &running.cluster, subject, &seen, journal.steps()))
@@ -114,7 +112,7 @@ async fn open_doors(
         region.grpc = running.routes.open_grpc(&running.cluster, region, tasks).await?.to_string();
     }
     if let Some(agent) = agent {
-        addresses.front_door = format!("http://{}", running.routes.open_for_agent(agent, tasks).await?);
+        addresses.front_door = running.cluster.url(running.routes.open_for_agent(agent, tasks).await?);
     }
     Ok(addresses)
 }

@@ -1,6 +1,7 @@
 //! Creates what a seed declares. Each step skips what exists, so the next start completes an interrupted setup.
 
-use super::{Entity, Key, Placement, Rule, Seed, Text, credentials};
+use super::keys::KeyMaker;
+use super::{Entity, Rule, Seed, Text, credentials, pair};
 use crate::api::{Api, Refusal};
 use crate::runtime_file::RuntimeFile;
 use anyhow::Context as _;
@@ -8,17 +9,14 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kms_client::{Client, ClientError};
 use kms_files::files;
 use kms_proto::cluster::v1 as pb;
-use kms_service::Service;
 use kms_types::RegionName;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::Path;
 use std::time::Duration;
 use tonic::{Code, Response, Status};
 
 /// Longest time for one step, with its repetitions.
-const STEP_TIMEOUT: Duration = Duration::from_secs(40);
-/// Pause between two polls of a new replica.
-const POLL_PAUSE: Duration = Duration::from_millis(15);
+pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(40);
 /// Pause before a step is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Keys that are created at one time.
@@ -36,7 +34,8 @@ impl Seed {
     pub(crate) async fn apply(&self, cluster: &RuntimeFile, regions: &[RegionName]) -> anyhow::Result<()> {
         let client = Client::new(cluster.for_operator()?)?;
         let region = regions.first().context("the cluster has no Region")?;
-        let operator = Operator { client: &client, region, account: cluster.first_principal()?.account.to_string() };
+        let administrator = cluster.first_principal()?;
+        let operator = Operator { client: &client, region, account: administrator.account.to_string() };
         let (source, file) = (&self.source, &self.file);
         // A name in a policy means the principal that has it when the policy is written, so principals come first.
         for user in &file.user {
@@ -53,10 +52,11 @@ impl Seed {
             let request = pb::SyncRequest::default;
             persist(async || Ok(client.change(region, client.operator(region)?.sync(request())).await?)).await?;
         }
-        let api = &Api::of_administrator(cluster, "meridian-seed")?;
+        let api = Api::of_administrator(cluster, "meridian-seed")?;
+        let partition = kms_types::Partition::of_arn(&administrator.arn).unwrap_or_default();
+        let maker = &KeyMaker { seed: self, api, iam: format!("arn:{partition}:iam::{}", administrator.account) };
         let create = |key| async move {
-            let declared: &Key = toml::Spanned::get_ref(key);
-            create_key(api, declared, &declared.placement(regions)).await.with_context(|| source.place(key))
+            maker.make(toml::Spanned::get_ref(key), regions).await.with_context(|| source.place(key))
         };
         futures::stream::iter(&file.key).map(Ok).try_for_each_concurrent(KEYS_AT_ONCE, create).await?;
         let marker = cluster.data_dir.join(self.marker.0);
@@ -67,6 +67,11 @@ impl Seed {
 
 impl Operator<'_> {
     async fn create_user(&self, declared: &Entity, directory: &Path) -> anyhow::Result<()> {
+        // The principals file has such a user already.
+        if let Some([id, secret]) = pair(&declared.access_key, &declared.secret_key) {
+            return credentials::put(directory, declared.name.get_ref(), &id, &secret);
+        }
+
         let Self { client, region, account } = self;
         let name = pb::UserName { account: account.clone(), name: declared.name.to_string() };
         let (user, tags) = (Some(name.clone()), declared.tags.clone());
@@ -80,7 +85,7 @@ impl Operator<'_> {
         if credentials::find(directory, &name.name)?.is_none() {
             let created = client.change(region, users.create_access_key(name.clone())).await?;
             let id = created.access_key.context("the answer has no access key")?.access_key_id;
-            credentials::add(directory, &name.name, &id, &created.secret_access_key)?;
+            credentials::put(directory, &name.name, &id, &created.secret_access_key)?;
         }
         Ok(())
     }
@@ -138,91 +143,8 @@ async fn unless_present<T>(create: impl Future<Output = Result<T, Status>>) -> R
     }
 }
 
-async fn create_key(api: &Api, key: &Key, placement: &Placement) -> anyhow::Result<()> {
-    let home = placement.regions.first().context("the key has no Region")?;
-    let name = key.id.iter().chain(&key.aliases).next().context("the key has no name")?;
-    let tag = |(key, value): (&str, &String)| json!({ "TagKey": key, "TagValue": value });
-    let tags: Vec<Value> = key.tags.iter().map(|(key, value)| tag((key, value))).collect();
-    let metadata = match describe(api, home, name.get_ref()).await {
-        Ok(Some(metadata)) => metadata,
-        // The policy comes last, so a key whose policy shuts the administrator out is complete.
-        Err(error) if key.policy.is_some() && is_refusal(&error, "AccessDeniedException") => return Ok(()),
-        Err(error) => return Err(error),
-        Ok(None) => {
-            let chosen = key.id.iter().map(|id| tag((Service::CHOSEN_ID_TAG, id.get_ref())));
-            let request = json!({
-                "Description": key.description,
-                "KeySpec": key.spec.as_ref().map(Text::get_ref),
-                "KeyUsage": key.usage.as_ref().map(Text::get_ref),
-                "MultiRegion": key.is_multi_region(placement),
-                "Tags": tags.iter().cloned().chain(chosen).collect::<Vec<_>>(),
-            });
-            call(api, home, "CreateKey", request).await?["KeyMetadata"].take()
-        }
-    };
-    let id = metadata["KeyId"].as_str().context("the answer has no key ID")?;
-    let primary = metadata["MultiRegionConfiguration"]["PrimaryKey"]["Region"].as_str().unwrap_or(home);
-    if key.id.is_some() {
-        call(api, home, "UntagResource", json!({ "KeyId": id, "TagKeys": [Service::CHOSEN_ID_TAG] })).await?;
-    }
-    for region in &placement.regions {
-        if describe(api, region, id).await?.is_none() {
-            let request = json!({ "KeyId": id, "ReplicaRegion": region, "Description": key.description, "Tags": tags });
-            create(api, primary, "ReplicateKey", request).await?;
-        }
-        let created = tokio::time::timeout(STEP_TIMEOUT, wait_until_created(api, region, id)).await;
-        created.with_context(|| format!("the replica in {region} was not ready in time"))??;
-        for alias in key.aliases.iter().map(Text::get_ref) {
-            match describe(api, region, alias).await? {
-                Some(target) => anyhow::ensure!(target["KeyId"] == id, "{alias} names another key in {region}"),
-                None => create(api, region, "CreateAlias", json!({ "AliasName": alias, "TargetKeyId": id })).await?,
-            }
-        }
-    }
-    let Some(policy) = &key.policy else { return Ok(()) };
-    // The first Region comes last, because the next start looks there whether the key is complete.
-    for region in placement.regions.iter().rev() {
-        let request = json!({ "KeyId": id, "Policy": policy.get_ref(), "BypassPolicyLockoutSafetyCheck": true });
-        call(api, region, "PutKeyPolicy", request).await?;
-    }
-    Ok(())
-}
-
-async fn wait_until_created(api: &Api, region: &str, id: &str) -> anyhow::Result<()> {
-    while describe(api, region, id).await?.is_none_or(|metadata| metadata["KeyState"] == "Creating") {
-        tokio::time::sleep(POLL_PAUSE).await;
-    }
-    Ok(())
-}
-
-/// Returns the metadata of a key, or `None` if the Region does not have it.
-async fn describe(api: &Api, region: &str, key: &str) -> anyhow::Result<Option<Value>> {
-    match call(api, region, "DescribeKey", json!({ "KeyId": key })).await {
-        Ok(mut answer) => Ok(Some(answer["KeyMetadata"].take())),
-        Err(error) if is_refusal(&error, "NotFoundException") => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-fn is_refusal(error: &anyhow::Error, code: &str) -> bool {
-    error.downcast_ref::<Refusal>().is_some_and(|refusal| refusal.code == code)
-}
-
-/// Creates a replica or an alias that did not exist a moment ago. An attempt without an answer may have created it.
-async fn create(api: &Api, region: &str, operation: &str, body: Value) -> anyhow::Result<()> {
-    match call(api, region, operation, body).await {
-        Err(error) if !is_refusal(&error, "AlreadyExistsException") => Err(error),
-        Ok(_) | Err(_) => Ok(()),
-    }
-}
-
-async fn call(api: &Api, region: &str, operation: &str, body: Value) -> anyhow::Result<Value> {
-    let answer = persist(async || api.kms(region, operation, &body).await).await;
-    answer.with_context(|| format!("{operation} in {region}"))
-}
-
 /// Repeats a step while a Region is unavailable. On a busy machine, Regions miss their deadlines for each other.
-async fn persist<T>(step: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(super) async fn persist<T>(step: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let until = tokio::time::Instant::now() + STEP_TIMEOUT;
     loop {
         let error = match tokio::time::timeout_at(until, step()).await.context("no answer came in time")? {

@@ -25,11 +25,17 @@ pub(crate) fn all(directory: &Path) -> anyhow::Result<Vec<[String; 3]>> {
     Ok(read(directory)?.lines().collect::<Vec<_>>().windows(3).filter_map(profile).collect())
 }
 
-/// Adds a user's profile.
-pub(super) fn add(directory: &Path, user: &str, access_key_id: &str, secret: &str) -> anyhow::Result<()> {
-    let profile = format!("[{user}]\naws_access_key_id = {access_key_id}\naws_secret_access_key = {secret}\n\n");
+/// Adds or replaces a user's profile.
+pub(super) fn put(directory: &Path, user: &str, access_key_id: &str, secret: &str) -> anyhow::Result<()> {
+    let mut profiles = all(directory)?;
+    profiles.retain(|[name, ..]| name != user);
+    profiles.push([user, access_key_id, secret].map(str::to_owned));
+
+    let profile = |[name, id, secret]: &[String; 3]| {
+        format!("[{name}]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n\n")
+    };
     let path = file(directory);
-    files::replace(&path, (read(directory)? + &profile).as_bytes(), 0o600)
+    files::replace(&path, profiles.iter().map(profile).collect::<String>().as_bytes(), 0o600)
         .with_context(|| format!("cannot write {}", path.display()))
 }
 

@@ -75,6 +75,15 @@ pub fn load_principals(path: &Path, partition: Option<Partition>) -> Result<Vec<
     parse_principals(&text, path, partition)
 }
 
+/// Like [`load_principals`], for a development cluster. Its secrets may be short, such as the `test` of emulators.
+///
+/// # Errors
+/// As [`load_principals`].
+pub fn load_development_principals(path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
+    let text = read_private_text(path).map_err(|problem| ConfigError::one(path, problem))?;
+    parse(&text, path, partition, 1)
+}
+
 impl NodeConfig {
     /// Reads the node's principals file. That of a witness should be empty or missing.
     ///
@@ -87,7 +96,8 @@ impl NodeConfig {
         if self.is_witness() && (path.try_exists().is_ok_and(|it| !it) || text_file::read(path).is_ok_and(is_empty)) {
             return Ok(Vec::new());
         }
-        load_principals(path, Some(self.partition))
+        let load = if self.is_development { load_development_principals } else { load_principals };
+        load(path, Some(self.partition))
     }
 }
 
@@ -102,6 +112,15 @@ pub fn principals_fingerprint(principals: &[Principal]) -> String {
 /// # Errors
 /// [`ConfigError`] with every mistake.
 pub fn parse_principals(text: &str, path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
+    parse(text, path, partition, SECRET_BYTES_MIN)
+}
+
+fn parse(
+    text: &str,
+    path: &Path,
+    partition: Option<Partition>,
+    secret_bytes_min: usize,
+) -> Result<Vec<Principal>, ConfigError> {
     let mut problems = Vec::new();
     let sections = fields::read(text, &mut problems);
     if !problems.is_empty() {
@@ -114,7 +133,9 @@ pub fn parse_principals(text: &str, path: &Path, partition: Option<Partition>) -
     for (index, section) in sections.into_iter().enumerate() {
         let key = format!("principal[{index}]");
         let line = section.line;
-        let Some(principal) = Checker { partition, key: &key, problems: &mut problems }.principal(section) else {
+        let Some(principal) =
+            Checker { partition, secret_bytes_min, key: &key, problems: &mut problems }.principal(section)
+        else {
             continue;
         };
         if principals.iter().any(|other| other.access_key == principal.access_key) {
@@ -131,6 +152,7 @@ pub fn parse_principals(text: &str, path: &Path, partition: Option<Partition>) -
 /// Checks the fields of one section. Continues after a mistake, to report all of them.
 struct Checker<'a> {
     partition: Option<Partition>,
+    secret_bytes_min: usize,
     key: &'a str,
     problems: &'a mut Vec<Problem>,
 }
@@ -160,9 +182,9 @@ impl Checker<'_> {
             self.required("certificate", line, Some(uri), is_uri, "a URI that starts with spiffe://")
         });
         let secret_key = match section.secret_key {
-            Some(Field { value, .. }) if value.expose().len() >= SECRET_BYTES_MIN => Some(value),
+            Some(Field { value, .. }) if value.expose().len() >= self.secret_bytes_min => Some(value),
             Some(Field { line, .. }) => {
-                self.problem("secret_key", line, format!("must have at least {SECRET_BYTES_MIN} characters"))
+                self.problem("secret_key", line, format!("must have at least {} characters", self.secret_bytes_min))
             }
             None => self.problem("secret_key", line, "is missing"),
         };
@@ -242,10 +264,12 @@ const TAGS_MAX: usize = 50;
 const TAG_KEY_MAX: usize = 128;
 const TAG_VALUE_MAX: usize = 256;
 
-/// Shortest secret access key. The development secret `meridian-dev` has twelve.
+/// Shortest secret access key of an installation.
 const SECRET_BYTES_MIN: usize = 8;
 
-fn is_access_key(value: &str) -> bool {
+/// Returns whether a principals file accepts this as an access key ID.
+#[must_use]
+pub fn is_access_key(value: &str) -> bool {
     (3..=128).contains(&value.len()) && value.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'-'))
 }
 

@@ -59,7 +59,7 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
     recording.finish::<()>(Err(refusal)).await.map(drop)
 }
 
-/// Returns whether the caller of an admitted call is an operator with the right `admin`.
+/// Returns whether the caller of an admitted call is an operator with the permission `admin`.
 pub(super) fn is_administrator<T>(handles: &Handles, request: &tonic::Request<T>) -> bool {
     let caller = request.extensions().get::<Peer>().map(|peer| &peer.certificate.identity);
     caller.is_some_and(|it| matches!(it, PeerIdentity::Operator(..)) && lacking(handles, it, Rights::Admin).is_none())

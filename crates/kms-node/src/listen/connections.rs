@@ -181,6 +181,5 @@ fn oldest_stranger(open: &[Open], most: usize) -> Option<usize> {
 
 fn tune(socket: &TcpStream) -> std::io::Result<()> {
     socket.set_nodelay(true)?;
-    rustix::net::sockopt::set_tcp_user_timeout(socket, UNREAD_TIMEOUT_MS)?;
-    Ok(())
+    kms_platform::limit_unacknowledged(socket, UNREAD_TIMEOUT_MS)
 }

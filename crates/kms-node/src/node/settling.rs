@@ -20,6 +20,11 @@ const STATUS_DELAY_MAX: Duration = Duration::from_secs(1);
 /// Time between two checks.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
+/// While a file of this name is beside its data directory, a node of a development cluster is not ready.
+pub const SEED_MARKER: &str = "awaits-seed";
+/// The step that such a node reports. `meridian dev` applies the seed when every node does.
+pub const SEED_STEP: &str = "waits for the seed of its development cluster";
+
 /// The step for which a starting node waits.
 #[derive(Debug)]
 pub(crate) struct Settling {
@@ -57,6 +62,12 @@ pub(super) async fn run(handles: Arc<Handles>, shutdown: CancellationToken) {
         let has_majority = settling.is_new || handles.caught_up.had_majority();
         if has_majority && timeout(SETTLING_MAX, steps).await.is_err() {
             tracing::warn!(step = settling.step(), "a step of the start takes long; the node is ready without it");
+        }
+
+        let config = Arc::clone(&handles.process.config.lock());
+        while config.is_development && config.data_dir.with_file_name(SEED_MARKER).exists() {
+            settling.step.send_replace(Some(SEED_STEP));
+            sleep(POLL_PAUSE).await;
         }
         settling.step.send_replace(None);
     };

@@ -1,5 +1,7 @@
 //! `CreateKey`: a new key, single-Region or the primary of a new multi-Region set.
 
+mod chosen;
+
 use super::initial_properties::ForNewKey;
 use super::key_metadata::KeyMetadata;
 use crate::authorise::{Access, Resource};
@@ -44,16 +46,14 @@ pub struct CreateKeyResponse {
 }
 
 impl Service {
-    /// The tag whose value becomes the ID of a new key in a development cluster. LocalStack uses the same name.
-    pub const CHOSEN_ID_TAG: &'static str = "_custom_id_";
-
     /// `CreateKey`.
     ///
     /// # Errors
     /// [`KmsError`] with AWS's code and text.
     pub async fn create_key(&self, request: Authenticated<CreateKeyRequest>) -> Result<CreateKeyResponse, KmsError> {
-        let Authenticated { caller, request } = request;
+        let Authenticated { caller, mut request } = request;
         let asked = Asked::CreateKey(Box::new(request.clone()));
+        let chosen_material = self.take_chosen_material(&mut request)?;
         let earlier = if request.multi_region { self.earlier_key(&caller, &asked) } else { None };
         let chosen = self.chosen_id(&request)?;
         let key_id = match earlier.as_ref().and_then(Attempt::new_key).or(chosen) {
@@ -64,6 +64,8 @@ impl Service {
         let arn = self.key_arn(caller.account(), key_id);
         let about_key = self.authorise_creation(&caller, &request, &arn.to_string())?;
         let kind = check_kind(&request)?;
+        let chosen_material =
+            chosen_material.map(|text| Self::chosen_material(kind.spec, kind.origin, &text)).transpose()?;
         if chosen.is_some() && earlier.is_none() && self.is_taken(&key_id) {
             return Err(KmsError::AlreadyExists(format!("A key with the ID {key_id} already exists.")));
         }
@@ -79,26 +81,14 @@ impl Service {
         if let Some(attempt) = earlier {
             self.finish_key_set(self.propose_attempt(attempt).await?, &key_id).await?;
         } else if request.multi_region {
-            let body = self.new_key_set(&caller, &arn, kind, initial).await?;
+            let body = self.new_key_set(&caller, &arn, kind, chosen_material, initial).await?;
             self.finish_key_set(self.propose_asked(&caller, asked, body).await?, &key_id).await?;
         } else {
-            self.create_single_region_key(&caller, &arn, kind, initial).await?;
+            self.create_single_region_key(&caller, &arn, kind, chosen_material, initial).await?;
         }
         let entry = self.published().key(&key_id).ok_or(KmsError::Internal)?;
         caller.details.touched(&entry.arn_text(), entry.record.account);
         Ok(CreateKeyResponse { key_metadata: KeyMetadata::of(&entry) })
-    }
-
-    /// Returns the ID that a request to a development cluster has chosen. Elsewhere its tag is an ordinary one.
-    fn chosen_id(&self, request: &CreateKeyRequest) -> Result<Option<KeyId>, KmsError> {
-        let tag = request.tags.iter().find(|(key, _)| self.config().chosen_key_ids && key == Self::CHOSEN_ID_TAG);
-        let parse = |(key, value): &(String, String)| {
-            let key_id = KeyId::parse(value).ok().filter(|id| id.is_multi_region() == request.multi_region);
-            key_id.ok_or_else(|| {
-                KmsError::service(format!("{key} must be a UUID, or for a multi-Region key mrk- and 32 hex digits."))
-            })
-        };
-        tag.map(parse).transpose()
     }
 
     fn is_taken(&self, key_id: &KeyId) -> bool {
@@ -138,9 +128,10 @@ impl Service {
         caller: &Caller,
         &KeyArn { account, key_id, .. }: &KeyArn,
         kind: Kind,
+        chosen_material: Option<KeyMaterial>,
         initial: InitialProperties,
     ) -> Result<(), KmsError> {
-        let material = match self.first_material(caller, kind).await? {
+        let material = match self.first_material(caller, kind, chosen_material).await? {
             Some(material) => Some(self.keyring().wrap(&key_id, &material)?),
             None => None,
         };
@@ -178,13 +169,14 @@ impl Service {
         caller: &Caller,
         &KeyArn { account, key_id, .. }: &KeyArn,
         kind: Kind,
+        chosen_material: Option<KeyMaterial>,
         initial: InitialProperties,
     ) -> Result<ControlBody, KmsError> {
         // A box for an outdated sealing key could not be opened after the loss of the Region's disk.
         if !self.has_own_sealing_key() {
             return Err(KmsError::DependencyTimeout);
         }
-        let first = match self.first_material(caller, kind).await? {
+        let first = match self.first_material(caller, kind, chosen_material).await? {
             Some(material) => {
                 let public = self.keyring().sealing_public_key();
                 let sealed = self.keyring().seal(&key_id, &material, self.region(), public.as_bytes())?;
@@ -224,9 +216,15 @@ impl Service {
         Ok(())
     }
 
-    /// Generates the first material of a new key; `None` if it will be imported.
-    async fn first_material(&self, caller: &Caller, kind: Kind) -> Result<Option<KeyMaterial>, KmsError> {
+    /// Generates the first material of a new key unless it is `chosen`; `None` if it will be imported.
+    async fn first_material(
+        &self,
+        caller: &Caller,
+        kind: Kind,
+        chosen: Option<KeyMaterial>,
+    ) -> Result<Option<KeyMaterial>, KmsError> {
         match kind.origin {
+            _ if chosen.is_some() => Ok(chosen),
             Origin::External => Ok(None),
             Origin::AwsKms | Origin::AwsCloudHsm | Origin::ExternalKeyStore => {
                 self.new_material(caller, kind.spec).await.map(Some)

@@ -7,6 +7,7 @@ pub(super) use environment::sources;
 
 use super::cluster::length_of_time;
 use super::node::logged;
+use super::program::Hangup;
 use super::signals;
 use crate::exit::{ExitOfProgram, Failure};
 use clap::{Args, Subcommand};
@@ -24,8 +25,6 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 const USUAL_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8760);
-/// Time for the program to end after SIGTERM, as systemd gives it by default.
-const PROGRAM_GRACE: Duration = Duration::from_secs(90);
 /// Threads for name lookups and files.
 const LOOKUPS_MAX: usize = 16;
 /// How long the end of the process waits for a name lookup that hangs.
@@ -121,7 +120,7 @@ async fn serve(args: AgentArgs) -> anyhow::Result<u8> {
     // The program may need its keys while it shuts down, so the agent ends after it.
     let environment = environment::for_program(&agent, args.profiles.first());
     let ended = CancellationToken::new();
-    let program = super::program::run(args.program, &environment, signals.shutdown, PROGRAM_GRACE);
+    let program = super::program::run(args.program, &environment, &signals.shutdown, Hangup::Kept);
     let (code, ()) = tokio::join!(program.inspect(|_| ended.cancel()), agent.run(signals.reloads, ended.clone()));
     code
 }

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use kms_dev::chaos_socket::{self, ChaosReply, ChaosRequest};
 use kms_dev::ports::default_base;
-use kms_dev::traffic::{CallFault, DELAY_MS_MAX, Effect, ServerError, parse_operation, parse_share};
+use kms_dev::traffic::{CallFault, DELAY_MS_MAX, Effect, InjectedError, parse_operation, parse_share};
 use kms_dev::{fault_length, groups_of, runtime_file};
 use kms_drill::verdict::{millis, seconds};
 use std::time::Duration;
@@ -31,7 +31,7 @@ Examples:
   meridian chaos latency 80                         every answer between Regions takes 160 ms more
   meridian chaos latency 0 --between us-east-1 eu-west-1
   meridian chaos bandwidth 300                      300 KiB per second in each direction
-  meridian chaos heal && meridian chaos status
+  meridian chaos reset                              end every fault, and start dead Regions
 
 A partition discards data without an error, like a real one. Like latency and bandwidth, it is
 between Regions. delay, throttle, fail, silence and lose-answers are between clients and a Region.")]
@@ -146,13 +146,13 @@ enum Request {
     },
     /// Answer calls to a Region with ThrottlingException.
     Throttle(Calls),
-    /// Answer calls to a Region with a server error.
+    /// Answer calls to a Region with an error of AWS.
     Fail {
         #[command(flatten)]
         calls: Calls,
-        /// `internal` (status 500) or `unavailable` (status 503).
-        #[arg(long, default_value = "internal", value_parser = ServerError::parse)]
-        error: ServerError,
+        /// `internal` (status 500), `unavailable` (status 503), or a code of AWS such as DisabledException.
+        #[arg(long, default_value = "internal", value_parser = InjectedError::parse)]
+        error: InjectedError,
     },
     /// Accept calls to a Region, and neither carry them out nor answer them.
     Silence(Calls),
@@ -160,6 +160,8 @@ enum Request {
     LoseAnswers(Calls),
     /// End every isolation, partition and fault for clients. Latency and bandwidth stay.
     Heal,
+    /// End every fault, start dead Regions, and wait until the cluster works. Keys stay as they are.
+    Reset,
     /// Set the one-way latency between Regions.
     Latency {
         /// One-way latency in milliseconds.
@@ -244,6 +246,7 @@ fn request(command: Request) -> anyhow::Result<ChaosRequest> {
         Request::Resume { region } => return Ok(ChaosRequest::Resume { region }),
         Request::Restart { region } => return Ok(ChaosRequest::Restart { region }),
         Request::Heal => return Ok(ChaosRequest::Heal),
+        Request::Reset => return Ok(ChaosRequest::Reset),
         Request::Status => return Ok(ChaosRequest::Status),
         Request::Kill { region, length } => (ChaosRequest::Kill { region }, length),
         Request::Pause { region, length } => (ChaosRequest::Pause { region }, length),

@@ -29,7 +29,7 @@ Examples:
   meridian console --cluster cluster.toml --allow-changes  can also move keys and activate rotations
   meridian console --allow-changes                         also causes faults, in `meridian dev`
 
-The console calls the Regions with the operator's certificate, which needs the right `read`.")]
+The console calls the Regions with the operator's certificate, which needs the permission `read`.")]
 pub(crate) struct ConsoleArgs {
     /// Loopback address to listen at [default: a free port of 127.0.0.1].
     #[arg(long, value_name = "ADDRESS", value_parser = loopback)]

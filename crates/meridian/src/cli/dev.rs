@@ -2,6 +2,7 @@
 
 mod banner;
 
+use super::program::Hangup;
 use super::region::accept_copied_cluster;
 use super::{console, signals};
 use crate::exit::{ExitOfProgram, Failure};
@@ -9,18 +10,18 @@ use crate::output;
 use clap::{Args, Subcommand};
 use futures::FutureExt as _;
 use kms_client::{Client, restore};
-use kms_dev::environment::Environment;
+use kms_dev::environment::{Choices, Environment};
 use kms_dev::ports::{DEFAULT_BASE, REGIONS_MAX, default_base};
-use kms_dev::program::GRACE;
 use kms_dev::runtime_file::{self, RuntimeFile};
 use kms_dev::seed::Seed;
-use kms_dev::{DevOptions, Owner, Running, demo};
+use kms_dev::{DevOptions, Owner, Running, demo, guard};
 use kms_node::config::{
     IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, parse_duration, parse_quota,
 };
 use kms_node::logging;
 use kms_types::{DayLength, RegionName};
 use std::ffi::OsString;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -35,21 +36,23 @@ Examples:
   meridian dev                                      three Regions, until Ctrl-C
   meridian dev --demo                               with keys and traffic, to try the console
   meridian dev --seed keys.toml -- pytest           on free ports, for the length of one command
+  meridian dev --kms-only -- pytest                 S3 and other services stay where they are
+  meridian dev --listen 0.0.0.0                     containers can reach it
   meridian dev --data-dir ./cluster                 kept, and used again by the next start
   meridian dev --regions us-east-1,eu-west-1,ap-southeast-1,sa-east-1,eu-north-1
   meridian dev --latency 50 --day-length 1s         distant Regions; a year takes six minutes
   eval \"$(meridian dev env)\"                        then use the AWS CLI and any AWS SDK
 
 Ports: BASE is the front door, which serves all Regions. Region i (1, 2, ...) has its KMS API on
-BASE+10+i, gRPC on BASE+20+i, metrics and health on BASE+30+i."
+BASE+10+i, gRPC on BASE+20+i, metrics and health on BASE+30+i. Its node also uses BASE+i."
 )]
 pub(crate) struct DevArgs {
     #[command(subcommand)]
     command: Option<DevCommand>,
     /// Create example keys, a role and a residency rule, and call the keys a few times per second.
-    #[arg(long, conflicts_with_all = ["regions", "principals", "seed", "program"])]
+    #[arg(long, conflicts_with_all = ["regions", "principals", "seed"])]
     demo: bool,
-    /// Keys, users and roles that the cluster starts with.
+    /// Keys, users and roles that the cluster starts with: a TOML file, or the YAML file of local-kms.
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
     /// Keep the cluster here [default: a temporary directory, removed at the end].
@@ -59,6 +62,15 @@ pub(crate) struct DevArgs {
     /// with a COMMAND].
     #[arg(long, value_name = "BASE")]
     port: Option<u16>,
+    /// Serve the KMS API at this address too, such as 0.0.0.0 for containers. Whoever reaches it controls the cluster.
+    #[arg(long, value_name = "IP")]
+    listen: Option<IpAddr>,
+    /// Serve the KMS API with TLS, as policies with aws:SecureTransport need.
+    #[arg(long)]
+    tls: bool,
+    /// Put `meridian agent` behind the front door, so that calls fail over between Regions.
+    #[arg(long)]
+    agent: bool,
     /// The Regions, at most nine [default: us-east-1,eu-west-1,ap-southeast-1, or those of the cluster in --data-dir].
     #[arg(long, value_delimiter = ',', value_name = "A,B,C", value_parser = region)]
     regions: Vec<RegionName>,
@@ -101,12 +113,15 @@ pub(crate) struct DevArgs {
 /// The choices in the environment of a program.
 #[derive(Debug, Args)]
 pub(super) struct ProgramArgs {
-    /// Default Region in the environment [default: the cluster's first].
+    /// Default Region in the environment [default: AWS_REGION if the cluster has it, or the cluster's first].
     #[arg(long, value_name = "REGION")]
     pub(super) region: Option<String>,
     /// User of the seed file whose credentials the environment has [default: the administrator].
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
+    /// Send only KMS to the cluster. Other services, profiles, credentials and the Region stay as they are.
+    #[arg(long)]
+    pub(super) kms_only: bool,
 }
 
 impl ProgramArgs {
@@ -122,7 +137,8 @@ impl ProgramArgs {
 
     /// Returns the environment for the cluster at this base port.
     pub(super) fn environment(&self, cluster: &RuntimeFile, port: u16) -> anyhow::Result<Environment> {
-        Environment::of(cluster, port, self.region.as_deref(), self.user.as_deref())
+        let choices = Choices { region: self.region.as_deref(), user: self.user.as_deref(), kms_only: self.kms_only };
+        Environment::of(cluster, port, choices)
     }
 }
 
@@ -150,6 +166,9 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
     let options = DevOptions {
         data_dir: args.data_dir,
         base_port: args.port.unwrap_or(if args.program.is_empty() { DEFAULT_BASE } else { 0 }),
+        listen: args.listen,
+        tls: args.tls,
+        agent: args.agent,
         regions: checked_regions(args.regions)?,
         latency_ms: args.latency,
         attestation_roots: args.attestation_roots,
@@ -162,14 +181,26 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
         principals: args.principals,
         seed,
     };
+    if let Some(address) = args.listen.filter(|address| !address.is_loopback()) {
+        output::note(format_args!(
+            "Warning: this cluster listens at {address}. Whoever reaches it can use its keys with the public development \
+             credentials, and cause faults. Keep real data out of it."
+        ));
+    }
+
     if args.program.is_empty() {
-        let seed = options.seed.as_ref();
-        let session = async |running, shutdown| serve(running, seed, args.demo, started, shutdown).await;
+        let about =
+            banner::About { seed: options.seed.as_ref(), is_demo: args.demo, kms_only: args.environment.kms_only };
+        let session = async |running, shutdown| serve(running, about, started, shutdown).await;
         return with_cluster(&options, session).map(drop);
     }
     let code = with_cluster(&options, async |running: Running, shutdown| {
         let environment = args.environment.environment(&running.cluster, running.base_port)?;
-        super::program::run(args.program, &environment, shutdown, GRACE).await
+        let mut tasks = JoinSet::new();
+        if args.demo {
+            tasks.spawn(demo::application(&running.cluster)?);
+        }
+        super::program::run(args.program, &environment, &shutdown, Hangup::Passed).await
     })?;
     match code.ok_or_else(|| Failure::failed("interrupted before the command was started"))? {
         0 => Ok(()),
@@ -201,6 +232,7 @@ pub(super) fn with_cluster<T>(
 /// Sets this process up for development clusters, once, and does its work.
 pub(super) fn with_signals<T>(work: impl AsyncFnOnce(signals::Signals) -> anyhow::Result<T>) -> anyhow::Result<T> {
     let _log = logging::Log::start(&LogConfig { format: LogFormat::Text, filter: "warn".to_owned() }, None)?;
+    guard::start()?;
     super::server_runtime()?.block_on(async { work(signals::listen()?).await })
 }
 
@@ -238,19 +270,18 @@ async fn unblock(port: u16) -> anyhow::Result<Option<&'static str>> {
 /// Announces a cluster, and serves its console until a signal ends it.
 async fn serve(
     running: Running,
-    seed: Option<&Seed>,
-    is_demo: bool,
+    about: banner::About<'_>,
     started: Instant,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     let mut tasks = JoinSet::new();
-    if is_demo {
+    if about.is_demo {
         tasks.spawn(demo::application(&running.cluster)?);
     }
     // Only now, so that its free port is none that a Region is about to take.
     let console = console::for_development(running.base_port).await?;
     let _mirror = super::audit::DevelopmentMirror::start(running.base_port);
-    banner::print(&running, &console.link(), seed, is_demo, started.elapsed())?;
+    banner::print(&running, &console.link(), about, started.elapsed())?;
     output::set_cluster(&running.cluster.cluster_id, super::cluster::advice(None, running.base_port));
     tasks.spawn(console.serve().map(drop).boxed());
     shutdown.cancelled().await;

@@ -9,6 +9,8 @@ use clap::Args;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_util::rt::TokioIo;
+use kms_dev::ports::default_base;
+use kms_dev::runtime_file;
 use kms_node::config::{Variables, Written};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
@@ -26,7 +28,8 @@ Examples:
   meridian health --config /etc/meridian/node.toml      at its ops.listen
   meridian health --live --address 10.0.0.1:8730
 
-Ends with 0 if the node is ready, with 1 and the reason if it is not, and with 69 if it does not
+Without a configured address, it asks the development cluster if one runs on this machine. It exits
+with code 0 if the node is ready, with 1 and the reason if it is not, and with 69 if it does not
 answer.")]
 pub(crate) struct HealthArgs {
     /// Configuration file of the node.
@@ -48,7 +51,10 @@ pub(crate) fn run(args: &HealthArgs) -> anyhow::Result<()> {
         Some(address) => address,
         None => {
             let configured = Written::read(args.config.as_deref(), Variables::of_process())?.ops_listen()?;
-            configured.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULTS.ops_port)))
+            // The image's health check also serves a container that runs `meridian dev`.
+            let development =
+                Some(default_base()).filter(|port| !args.live && matches!(runtime_file::read(*port), Ok(Some(_))));
+            configured.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, development.unwrap_or(DEFAULTS.ops_port))))
         }
     };
     let address = reachable(address);

@@ -4,7 +4,7 @@ mod service_user;
 
 use super::confirm::confirm;
 use super::signals;
-use crate::exit::{Exit, Reported, exit_of};
+use crate::exit::{Exit, Failure, Reported, exit_of};
 use crate::output;
 use clap::Args;
 use kms_node::config::{LogConfig, LogFormat, ServiceUnit, Variables, Written};
@@ -63,6 +63,10 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     }
     if args.destroy || args.back_up_to.is_some() {
         return work_on_disk(&args);
+    }
+    if !hardening::IS_FOR_PRODUCTION && args.parent_pid.is_none() {
+        let text = "a node of an installation needs Linux, which protects its memory; `meridian dev` works here";
+        return Err(Failure::failed(text).into());
     }
     hardening::raise_lock_capability();
     // Before any file is read: without a handler, SIGHUP ends the process.

@@ -95,7 +95,7 @@ pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
                 return Err(error);
             }
             output::line(format_args!(
-                "The operator {name} has the right `{rights}`: --cluster {}",
+                "The operator {name} has the permission `{rights}`: --cluster {}",
                 out.join(FILE).display()
             ));
         }

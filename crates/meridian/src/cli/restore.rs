@@ -164,7 +164,7 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     match runtime.block_on(restore::remaining_lack(&client, &region))? {
         None => Ok(()),
         Some(lack) if plan.folder.is_some() => {
-            Err(Failure::failed(format!("the folder is restored, but it is not the latest one. {}", lack.text()))
+            Err(Failure::failed(format!("the folder is restored, but {region} is still incomplete. {}", lack.text()))
                 .into())
         }
         // A file is expected to be older than the loss.

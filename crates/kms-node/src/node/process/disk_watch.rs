@@ -7,8 +7,8 @@
 
 use anyhow::Context as _;
 use kms_files::files;
+use kms_platform::time_since_boot as now;
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -19,7 +19,6 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 const FILE: &str = "alive";
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// Length of the file. It is overwritten in place, which needs no space and changes one sector.
 const BYTES: usize = 64;
 /// Longest time between two syncs, and between two readings of the clock.
@@ -64,14 +63,15 @@ impl DiskWatch {
             spawn("disk-watch", move || guard(&synced, limit, end))?;
         }
         let alive = Alive::open(&path).with_context(|| format!("{} cannot be opened", path.display()))?;
-        let boot_id = std::fs::read_to_string(BOOT_ID).with_context(|| format!("{BOOT_ID} cannot be read"))?;
-        let silent_until = now() + wait_after(&alive.content, boot_id.trim());
+        let boot_id =
+            kms_platform::boot_id().context("the ID of this start of the machine cannot be read from /proc")?;
+        let silent_until = now() + wait_after(&alive.content, &boot_id);
         let alive = Arc::new(Mutex::new(alive));
         if let Some(limit) = limit {
             let alive = Arc::clone(&alive);
             spawn("disk-sync", move || keep_syncing(&alive, &synced, PERIOD.min(limit / 10)))?;
         }
-        let own = limit.map(|limit| format!("{} {}", boot_id.trim(), limit.as_millis())).unwrap_or_default();
+        let own = limit.map(|limit| format!("{boot_id} {}", limit.as_millis())).unwrap_or_default();
         Ok(Some(Self { alive, own, silent_until }))
     }
 
@@ -169,11 +169,6 @@ fn guard(synced: &Mutex<Duration>, limit: Duration, end: fn() -> !) {
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     thread::Builder::new().name(name.to_owned()).stack_size(STACK_BYTES).spawn(work).map(drop)
-}
-
-/// Reads the clock that also runs while the machine is suspended.
-fn now() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
 }
 
 #[cfg(test)]

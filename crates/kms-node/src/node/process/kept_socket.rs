@@ -11,7 +11,6 @@ use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
-use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{self, UnixDatagram};
 use std::time::Duration;
@@ -107,7 +106,7 @@ pub(crate) fn report_start() {
 fn notify(message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     let Some(place) = std::env::var_os(NOTIFY_SOCKET) else { return Ok(()) };
     let address = match place.as_bytes().strip_prefix(b"@") {
-        Some(name) => net::SocketAddr::from_abstract_name(name)?,
+        Some(name) => kms_platform::abstract_socket(name)?,
         None => net::SocketAddr::from_pathname(&place)?,
     };
     let socket = UnixDatagram::unbound()?;
@@ -118,6 +117,6 @@ fn notify(message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     if !descriptors.is_empty() && !attached.push(SendAncillaryMessage::ScmRights(descriptors)) {
         return Err(io::ErrorKind::InvalidInput.into());
     }
-    sendmsg(&socket, &[IoSlice::new(message.as_bytes())], &mut attached, SendFlags::NOSIGNAL)?;
+    sendmsg(&socket, &[IoSlice::new(message.as_bytes())], &mut attached, SendFlags::empty())?;
     Ok(())
 }

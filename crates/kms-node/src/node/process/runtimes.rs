@@ -32,9 +32,8 @@ impl SideRuntime {
 
     /// Starts a runtime that only runs blocking work, on threads that yield the processors to all others.
     pub(crate) fn for_slow_work(threads: usize) -> io::Result<Self> {
-        // On Linux the value belongs to the calling thread alone.
         let lower_priority = || {
-            if let Err(error) = rustix::process::nice(SLOW_WORK_NICE) {
+            if let Err(error) = kms_platform::lower_thread_priority(SLOW_WORK_NICE) {
                 tracing::debug!(%error, "a worker thread keeps the usual priority");
             }
         };

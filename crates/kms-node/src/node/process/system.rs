@@ -3,6 +3,7 @@
 pub use crate::entropy::SystemEntropy;
 use crate::error::NodeError;
 use kms_core::steady_clock::{Mark, MemberClocks, Reading, SteadyClock};
+use kms_platform::time_since_boot;
 use kms_service::Clock;
 use kms_store::{Keyspace, Store};
 use kms_types::{DayLength, Timestamp};
@@ -96,7 +97,7 @@ impl Clock for SystemClock {
     }
 
     fn running(&self) -> Duration {
-        running()
+        time_since_boot()
     }
 }
 
@@ -128,18 +129,12 @@ fn wall() -> Timestamp {
 }
 
 fn reading() -> Reading {
-    Reading { wall: wall(), running: running() }
-}
-
-/// Returns the time since the machine's start. `CLOCK_BOOTTIME` also counts while the machine is suspended,
-/// `CLOCK_MONOTONIC` doesn't.
-fn running() -> Duration {
-    Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).unwrap_or_default()
+    Reading { wall: wall(), running: time_since_boot() }
 }
 
 pub(crate) fn start_id() -> StartId {
-    let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    uuid::Uuid::parse_str(text.trim()).map(uuid::Uuid::into_bytes).unwrap_or_default()
+    let text = kms_platform::boot_id().unwrap_or_default();
+    uuid::Uuid::parse_str(&text).map(uuid::Uuid::into_bytes).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ pub(super) fn for_program(agent: &Agent, profile: Option<&String>) -> Environmen
     }
 
     // With these, an SDK refuses any endpoint but AWS's own.
-    Environment { set, unset: &["AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT"] }
+    Environment { set, unset: vec!["AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT"] }
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ Steps:
   3. Every Region gets a new certificate.
   4. Every Region drops the former authority, and ends the connections that depend on it.
 
-The command writes the files of a step into DIR, and says where to copy them. It ends with 1 while
+The command writes the files of a step into DIR, and says where to copy them. It exits with code 1 while
 the Regions report that the step is not done. It can be interrupted and repeated, and needs neither
 the former key nor a majority.")]
 pub(super) struct ReplacementArgs {

@@ -9,8 +9,7 @@ use crate::exit::{Exit, Failure, Reported};
 use crate::output::{self, Format};
 use clap::Args;
 use futures::FutureExt as _;
-use kms_agent::{AccessKey, Agent, Endpoint, Sources};
-use kms_crypto::SecretAccessKey;
+use kms_dev::environment::own_region;
 use kms_dev::scenario::{
     self, BUILT_IN, Conditions, Mode, Probe, Report, ReportDirectory, Scenario, Setting, Subject, Summary,
 };
@@ -21,7 +20,6 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -62,6 +60,9 @@ pub(super) struct RunArgs {
     /// Put `meridian agent` between the program and the Regions.
     #[arg(long)]
     agent: bool,
+    /// Serve the KMS API with TLS, as policies with aws:SecureTransport need.
+    #[arg(long)]
+    tls: bool,
     /// Throttle each account at AWS's default request quotas, also if the scenario does not ask for that.
     #[arg(long)]
     aws_request_rates: bool,
@@ -110,12 +111,18 @@ fn judge(args: &RunArgs, port: u16, format: Format, directory: Option<&ReportDir
     seed.check(&regions)?;
     args.program.check(Some(&seed))?;
 
-    let wanted = args.program.region.as_deref();
+    let own = own_region().filter(|own| regions.iter().any(|region| region.as_str() == own));
+    let wanted = args.program.region.as_deref().or(own.as_deref());
     let region = regions.iter().find(|region| wanted.is_none_or(|wanted| wanted == region.as_str()));
     let region = region.ok_or_else(|| Failure::usage("--region must name one of the cluster's Regions"))?;
     let setting = Setting { regions: &regions, region, keys: &seed.placements(&regions) };
-    let options =
-        DevOptions { base_port: port, regions: Some(regions.clone()), seed: Some(seed), ..DevOptions::default() };
+    let options = DevOptions {
+        base_port: port,
+        tls: args.tls,
+        regions: Some(regions.clone()),
+        seed: Some(seed),
+        ..DevOptions::default()
+    };
     let trial = Trial { args, subject: args.subject(format), options };
 
     if args.scenario == Path::new(Summary::NAME) {
@@ -167,7 +174,7 @@ impl Trial<'_> {
             let mut tasks = JoinSet::new();
             let conditions = Conditions {
                 first_call_within: self.args.first_call_within,
-                agent: if self.args.agent { Some(start_agent(&running, &mut tasks).await?) } else { None },
+                agent: if self.args.agent { Some(running.start_agent(&mut tasks).await?) } else { None },
                 environment: &|addresses| self.args.program.environment(addresses, running.base_port),
                 shutdown,
                 watcher: Arc::new(Terminal),
@@ -200,24 +207,6 @@ impl Trial<'_> {
         }
         Ok(Summary::new(reports, not_run))
     }
-}
-
-/// Starts an agent among `tasks`, with all Regions and every access key that the program can get. Returns its address.
-async fn start_agent(running: &Running, tasks: &mut JoinSet<()>) -> anyhow::Result<SocketAddr> {
-    let mut sources = Sources::default();
-    for [_name, id, secret] in running.cluster.users()? {
-        sources.access_keys.push(AccessKey { id, secret: SecretAccessKey::new(secret) });
-    }
-    for known in &running.cluster.regions {
-        let endpoint = Endpoint::new(RegionName::parse(&known.region)?, &format!("http://{}", known.api));
-        sources.endpoints.push(endpoint.map_err(Failure::failed)?);
-    }
-
-    let config = kms_agent::Config { listen: (Ipv4Addr::LOCALHOST, 0).into(), sources, patience: kms_agent::PATIENCE };
-    let agent = Agent::open(config).boxed().await?;
-    let address = agent.address();
-    tasks.spawn(agent.run(mpsc::channel(1).1, CancellationToken::new()).boxed());
-    Ok(address)
 }
 
 /// Lists the built-in scenarios, or prints the file of one.

@@ -3,10 +3,17 @@
 use crate::output;
 use kms_dev::runtime_file::RuntimeFile;
 use kms_dev::seed::Seed;
-use kms_dev::{ACCESS_KEY, Running, demo, ports};
-use kms_node::config::load_principals;
+use kms_dev::{Running, demo, ports};
 use kms_types::RegionName;
 use std::time::Duration;
+
+/// What the command line has asked for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct About<'a> {
+    pub(super) seed: Option<&'a Seed>,
+    pub(super) is_demo: bool,
+    pub(super) kms_only: bool,
+}
 
 /// Prints endpoints, credentials, the link to the console, and what to try.
 ///
@@ -15,18 +22,12 @@ use std::time::Duration;
 pub(super) fn print(
     running: &Running,
     console: &str,
-    seed: Option<&Seed>,
-    is_demo: bool,
+    About { seed, is_demo, kms_only }: About<'_>,
     took: Duration,
 ) -> anyhow::Result<()> {
     let (cluster, base) = (&running.cluster, running.base_port);
     let rows = cluster.regions.iter().map(|region| {
-        vec![
-            region.region.clone(),
-            format!("http://{}", region.api),
-            region.grpc.clone(),
-            format!("http://{}", region.ops),
-        ]
+        vec![region.region.clone(), cluster.url(&region.api), region.grpc.clone(), format!("http://{}", region.ops)]
     });
     let is_default = base == ports::DEFAULT_BASE && base == ports::default_base();
     let port = if is_default { String::new() } else { format!(" --port {base}") };
@@ -41,6 +42,9 @@ pub(super) fn print(
     output::line(format_args!("All Regions  {}\n", cluster.front_door));
     output::line(output::table(&["REGION", "KMS API", "GRPC", "OPERATIONS"], rows));
     output::line(credentials(cluster)?);
+    if cluster.has_tls() {
+        output::line(format_args!("Authority    {}", cluster.ca.display()));
+    }
     if let Some(seed) = seed.filter(|_| running.is_seeded) {
         print_keys(seed, &regions);
     }
@@ -68,8 +72,9 @@ pub(super) fn print(
              4. Destroy its disk. It restores itself, with its single-Region key.\n"
         ));
     } else {
+        let only = if kms_only { " --kms-only" } else { "" };
         output::line(format_args!(
-            "\nTry\n  eval \"$(meridian dev env{port})\"\n  aws kms create-key --multi-region --region {first}\n  \
+            "\nTry\n  eval \"$(meridian dev env{port}{only})\"\n  aws kms create-key --multi-region --region {first}\n  \
              aws kms replicate-key --key-id KEY --replica-region {last} --region {first}\n  \
              meridian chaos kill {first}{port} && meridian status{port}\n  \
              meridian promote KEY --to {last}{port}\n"
@@ -92,19 +97,17 @@ fn print_keys(seed: &Seed, regions: &[&str]) {
     }
 }
 
-/// Formats the credentials. The default development secret is public, so it is shown. For a principals file only its
-/// name is shown.
+/// Formats the credentials. The default development secret is public, so it is shown. For any other, only its file is.
 fn credentials(cluster: &RuntimeFile) -> anyhow::Result<String> {
-    let own = cluster.principals_file.starts_with(&cluster.data_dir);
-    let principals = load_principals(&cluster.principals_file, None)?;
-    Ok(match principals.iter().find(|principal| own && principal.access_key == ACCESS_KEY) {
-        Some(principal) => format!(
-            "\nCredentials  access key {}  secret key {}  account {}\n             {} (administrator)",
-            principal.access_key,
-            principal.secret_key.expose(),
-            principal.account,
-            principal.arn,
-        ),
-        None => format!("\nCredentials  {}", cluster.principals_file.display()),
-    })
+    let principal = cluster.first_principal()?;
+    if !cluster.principals_file.starts_with(&cluster.data_dir) {
+        return Ok(format!("\nCredentials  {}", cluster.principals_file.display()));
+    }
+
+    let secret =
+        if principal.access_key == kms_dev::ACCESS_KEY { principal.secret_key.expose() } else { "as in the seed" };
+    Ok(format!(
+        "\nCredentials  access key {}  secret key {secret}  account {}\n             {} (administrator)",
+        principal.access_key, principal.account, principal.arn,
+    ))
 }

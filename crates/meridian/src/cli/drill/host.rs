@@ -10,7 +10,6 @@ use kms_dev::chaos_socket::{self, ChaosReply, ChaosRequest};
 use kms_dev::runtime_file::RuntimeFile;
 use kms_drill::journal::Watcher;
 use kms_drill::{Action, ApiSettings, Backup, Credentials, Cut, Host};
-use kms_node::config::load_principals;
 use kms_types::RegionName;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -35,8 +34,9 @@ impl Program {
         authorities
             .extend(variable("AWS_CA_BUNDLE").into_iter().chain(SYSTEM_AUTHORITIES.map(Into::into)).map(PathBuf::from));
         let credentials = if let Some(running) = &self.development {
-            endpoints.extend(running.regions.iter().map(|it| (it.region.clone(), format!("http://{}", it.api))));
-            load_principals(&running.principals_file, None)?.first().map(|first| Credentials {
+            endpoints.extend(running.regions.iter().map(|it| (it.region.clone(), running.url(&it.api))));
+            let first = running.first_principal()?;
+            Some(Credentials {
                 access_key: first.access_key.clone(),
                 secret_key: first.secret_key.expose().to_owned().into(),
                 session_token: None,

@@ -40,7 +40,9 @@ impl BackupFolder {
             if headers.any(|header| is_of_installation(&header, &own)) { Guard::Prevents } else { Guard::Allows };
         self.update(|health| {
             if guard == Guard::Prevents && health.founding == Guard::Unread {
-                tracing::warn!("the store is empty and the backup folder is not, so this node founds no cluster");
+                tracing::warn!(
+                    "the store is empty and the backup folder is not, so this node does not create a cluster"
+                );
             }
             if health.founding != Guard::Lifted {
                 health.founding = guard;

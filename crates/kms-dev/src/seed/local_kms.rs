@@ -1,0 +1,182 @@
+//! Reads the seed file of the emulator local-kms. Its keys become single-Region keys of the cluster's first Region.
+
+use super::{File, Key, material};
+use crate::source::Source;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use kms_client::ClientError;
+use kms_types::KeySpec;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use toml::Spanned;
+
+/// The specs that a private key can have. The file does not name them.
+const SPECS: [KeySpec; 7] = [
+    KeySpec::EccNistP256,
+    KeySpec::EccNistP384,
+    KeySpec::EccNistP521,
+    KeySpec::EccSecgP256k1,
+    KeySpec::Rsa2048,
+    KeySpec::Rsa3072,
+    KeySpec::Rsa4096,
+];
+
+/// `K` is [`Groups`], or in early versions of local-kms a list of symmetric keys.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Document<K> {
+    keys: Option<K>,
+    aliases: Option<Vec<Alias>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Groups {
+    symmetric: Option<Symmetric>,
+    asymmetric: Option<Asymmetric>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Symmetric {
+    aes: Option<Vec<Entry>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+struct Asymmetric {
+    ecc: Option<Vec<Entry>>,
+    rsa: Option<Vec<Entry>>,
+}
+
+/// A key. Its other members, such as the date of the next rotation, are ignored.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Entry {
+    metadata: Metadata,
+    /// The versions in hex, oldest first.
+    backing_keys: Option<Vec<String>>,
+    private_key_pem: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Metadata {
+    key_id: String,
+    description: Option<String>,
+    key_usage: Option<String>,
+    origin: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Alias {
+    alias_name: String,
+    target_key_id: String,
+}
+
+/// Converts the file into a seed of our own form.
+pub(super) fn parse(source: &Source) -> Result<File, ClientError> {
+    let (entries, aliases) = match read::<Document<Groups>>(source) {
+        Ok(Document { keys, aliases }) => {
+            let Groups { symmetric, asymmetric } = keys.unwrap_or_default();
+            let Asymmetric { ecc, rsa } = asymmetric.unwrap_or_default();
+            ([symmetric.unwrap_or_default().aes, ecc, rsa].into_iter().flatten().flatten().collect(), aliases)
+        }
+        Err(mistake) => {
+            let Document { keys, aliases } = read::<Document<Vec<Entry>>>(source).or(Err(mistake))?;
+            (keys.unwrap_or_default(), aliases)
+        }
+    };
+
+    let mut keys = entries.into_iter().map(|entry| key(source, entry)).collect::<Result<Vec<_>, _>>()?;
+    for Alias { alias_name, target_key_id } in aliases.unwrap_or_default() {
+        let alias = Spanned::new(place_of(source, &alias_name), alias_name);
+        let target = target_key_id.rsplit('/').next().unwrap_or_default();
+        match keys.iter_mut().find(|key| key.get_ref().id.as_ref().is_some_and(|id| id.get_ref() == target)) {
+            Some(key) => key.get_mut().aliases.push(alias),
+            None => return Err(source.mistake(&alias, format_args!("the file has no key with the ID of {alias}"))),
+        }
+    }
+    Ok(File { key: keys, ..File::default() })
+}
+
+fn read<T: DeserializeOwned>(source: &Source) -> Result<T, ClientError> {
+    // The library's own rendering quotes the lines around a mistake, which may have key material.
+    serde_saphyr::from_str(&source.text).map_err(|error| source.wrong(error.without_snippet()))
+}
+
+fn key(source: &Source, Entry { metadata, backing_keys, private_key_pem }: Entry) -> Result<Spanned<Key>, ClientError> {
+    let place = place_of(source, &metadata.key_id);
+    let text = |value: &str| Spanned::new(place.clone(), value.to_owned());
+    let id = text(&metadata.key_id);
+    let mut key = Key { description: metadata.description.unwrap_or_default(), ..Key::default() };
+
+    if let Some(pem) = private_key_pem {
+        let spec = SPECS.into_iter().find(|spec| material::tag_value(*spec, &pem).is_ok());
+        let spec =
+            spec.ok_or_else(|| source.mistake(&id, "its PrivateKeyPem is no RSA or ECC key that AWS KMS supports"))?;
+        key.spec = Some(text(spec.as_str()));
+        key.usage = Some(text(metadata.key_usage.as_deref().unwrap_or("SIGN_VERIFY")));
+        key.material = Some(text(&pem));
+    } else if let Some(newest) = backing_keys.unwrap_or_default().last() {
+        // Only ciphertexts of local-kms need the older versions, and those do not open here anyway.
+        let bytes = hex::decode(newest).map_err(|_hidden| source.mistake(&id, "its BackingKeys must be in hex"))?;
+        key.material = Some(text(&STANDARD.encode(bytes)));
+    } else if metadata.origin.as_deref() == Some("EXTERNAL") {
+        key.external = true;
+    } else {
+        return Err(source.mistake(&id, "this key has neither BackingKeys nor a PrivateKeyPem"));
+    }
+
+    key.id = Some(id);
+    Ok(Spanned::new(place, key))
+}
+
+/// Returns where a value first occurs, so that a mistake has a line.
+fn place_of(source: &Source, value: &str) -> std::ops::Range<usize> {
+    let start = source.text.find(value).unwrap_or_default();
+    start..start
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: &str = "1234abcd-12ab-34cd-56ef-1234567890ab";
+
+    fn parsed(text: &str) -> Result<File, String> {
+        parse(&Source { name: "seed.yaml".to_owned(), text: text.to_owned() }).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn both_layouts_give_the_newest_backing_key_and_the_aliases() {
+        let (older, newest) = ("ab".repeat(32), "01".repeat(32));
+        let entry = format!("[{{Metadata: {{KeyId: {ID}}}, BackingKeys: [{older}, {newest}]}}]");
+        let aliases = format!("Aliases:\n  - AliasName: alias/a\n    TargetKeyId: {ID}\n");
+
+        for keys in [format!("Keys:\n  Symmetric:\n    Aes: {entry}\n"), format!("Keys: {entry}\n")] {
+            let file = parsed(&(keys + &aliases)).unwrap();
+            let key = file.key[0].get_ref();
+            assert_eq!(key.material.as_ref().unwrap().get_ref(), &STANDARD.encode([1; 32]));
+            assert_eq!(key.aliases[0].get_ref(), "alias/a");
+        }
+    }
+
+    #[test]
+    fn a_mistake_has_its_line_and_no_material() {
+        let secret = "5c".repeat(32);
+        let keys = format!(
+            "Keys:\n  Symmetric:\n    Aes:\n      - Metadata: {{KeyId: {ID}}}\n        BackingKeys: [{secret}]\n"
+        );
+
+        for (text, expected) in [
+            (format!("{keys}Aliases:\n  - {{AliasName: alias/a, TargetKeyId: x}}\n"), "line 7"),
+            (keys.replace(&secret, &format!("{secret}x")), "line 4"),
+            (format!("{keys}Alias: []\n"), "line 6"),
+        ] {
+            let message = parsed(&text).err().unwrap();
+            assert!(message.contains(expected) && !message.contains(&secret), "{message}");
+        }
+    }
+}

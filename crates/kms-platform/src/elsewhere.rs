@@ -1,0 +1,75 @@
+//! macOS, for development clusters, the agent and the operator's commands. `linux.rs` says what each function is for.
+
+use rustix::time::{ClockId, clock_gettime};
+use std::io;
+use std::os::fd::AsFd;
+use std::os::unix::net::SocketAddr;
+use std::time::Duration;
+
+/// Whether a node has all its protection on this system.
+pub const IS_FOR_PRODUCTION: bool = false;
+
+/// Does nothing, because there are no capabilities.
+pub const fn raise_lock_capability() {}
+
+/// Does nothing. macOS asks the user before it lets a debugger attach.
+///
+/// # Errors
+/// Never.
+pub const fn forbid_inspection() -> io::Result<()> {
+    Ok(())
+}
+
+/// Locks nothing.
+///
+/// # Errors
+/// Always.
+pub fn lock_memory() -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Does nothing. The guard of `meridian dev` ends its nodes.
+///
+/// # Errors
+/// Never.
+pub const fn end_with_parent() -> io::Result<()> {
+    Ok(())
+}
+
+/// Does nothing, because the priority would be that of the whole process.
+///
+/// # Errors
+/// Never.
+pub const fn lower_thread_priority(_steps: i32) -> io::Result<()> {
+    Ok(())
+}
+
+/// Returns the time since the machine's start. On macOS this clock also counts while the machine sleeps.
+#[must_use]
+pub fn time_since_boot() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
+}
+
+/// Returns no ID, so a node treats each of its starts as a new start of the machine.
+///
+/// # Errors
+/// Always.
+pub fn boot_id() -> io::Result<String> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Does nothing. The deadlines of calls and the pings of HTTP/2 still end a silent connection.
+///
+/// # Errors
+/// Never.
+pub fn limit_unacknowledged(_socket: impl AsFd, _milliseconds: u32) -> io::Result<()> {
+    Ok(())
+}
+
+/// Returns no address, because every Unix socket has a file here.
+///
+/// # Errors
+/// Always.
+pub fn abstract_socket(_name: &[u8]) -> io::Result<SocketAddr> {
+    Err(io::ErrorKind::Unsupported.into())
+}

@@ -1,0 +1,97 @@
+//! Linux.
+
+use rustix::mm::MlockAllFlags;
+use rustix::process::{DumpableBehavior, Resource, Rlimit, Signal};
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+use rustix::time::{ClockId, clock_gettime};
+use std::io;
+use std::os::fd::AsFd;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::SocketAddr;
+use std::time::Duration;
+
+/// Whether a node has all its protection on this system.
+pub const IS_FOR_PRODUCTION: bool = true;
+
+/// Makes `CAP_IPC_LOCK` effective if it is only permitted, as for the program in the container image. Call it before any
+/// thread starts: each thread has its own capabilities, and needs this one to allocate locked memory.
+pub fn raise_lock_capability() {
+    if let Ok(mut sets) = capabilities(None)
+        && sets.permitted.contains(CapabilitySet::IPC_LOCK)
+    {
+        sets.effective |= CapabilitySet::IPC_LOCK;
+        // `lock_memory` reports the consequence.
+        let _raised = set_capabilities(None, sets);
+    }
+}
+
+/// Keeps other processes of the same user from reading this one's memory.
+///
+/// # Errors
+/// Fails when the system refuses.
+pub fn forbid_inspection() -> io::Result<()> {
+    Ok(rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
+}
+
+/// Keeps the memory of this process out of swap.
+///
+/// # Errors
+/// Fails without `CAP_IPC_LOCK`, unless locked memory is unlimited.
+pub fn lock_memory() -> io::Result<()> {
+    // ONFAULT: only pages in use are locked, so that reserved stacks and arenas cost nothing.
+    let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
+    let limit = rustix::process::getrlimit(Resource::Memlock);
+    // Under a finite limit the lock could succeed now and make a later allocation fail. Under a limit of zero it succeeds
+    // only if the kernel exempts this process. Its capabilities do not show that: those of a user namespace do not count.
+    if limit.current.is_some() {
+        rustix::process::setrlimit(Resource::Memlock, Rlimit { current: Some(0), ..limit })?;
+    }
+    Ok(rustix::mm::mlockall(flags)?)
+}
+
+/// Makes the kernel kill this process when its parent ends.
+///
+/// # Errors
+/// Fails when the system refuses.
+pub fn end_with_parent() -> io::Result<()> {
+    Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?)
+}
+
+/// Lowers the priority of the calling thread alone.
+///
+/// # Errors
+/// Fails when the system refuses.
+pub fn lower_thread_priority(steps: i32) -> io::Result<()> {
+    rustix::process::nice(steps)?;
+    Ok(())
+}
+
+/// Returns the time since the machine's start, including the time in which it was suspended.
+#[must_use]
+pub fn time_since_boot() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
+}
+
+/// Returns the UUID of this start of the machine.
+///
+/// # Errors
+/// Fails when `/proc` is not mounted.
+pub fn boot_id() -> io::Result<String> {
+    Ok(std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?.trim().to_owned())
+}
+
+/// Closes a TCP connection whose data stays unacknowledged for this long.
+///
+/// # Errors
+/// Fails when the socket is not one of TCP.
+pub fn limit_unacknowledged(socket: impl AsFd, milliseconds: u32) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_user_timeout(socket, milliseconds)?)
+}
+
+/// Returns the address of a Unix socket that has no file.
+///
+/// # Errors
+/// Fails when the name is too long.
+pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
+}
