@@ -20,9 +20,10 @@ def restore_arguments(run: Run, region: str, source: Path) -> list[str]:
 
 
 def restore(run: Run, region: str, source: Path, may_advise: bool = False) -> None:
-    """Restores a source. With `may_advise`, the command may end with the advice to replicate a key first."""
+    """Restores a source. It may say that a later one is needed, and with `may_advise` that a key must be replicated."""
     run.say(f"{region}: restore {source.name}")
-    run.site.insist(*restore_arguments(run, region, source), advice="replicate the key" if may_advise else None)
+    advice = ("still incomplete", "replicate the key") if may_advise else ("still incomplete",)
+    run.site.insist(*restore_arguments(run, region, source), advice=advice)
 
 
 def restore_damaged_folder(run: Run, region: str, damaged: Path) -> None:

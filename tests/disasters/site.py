@@ -20,6 +20,7 @@ from harness.signed import Connection
 
 HOSTS = {"us-east-1": "127.0.0.2", "eu-west-1": "127.0.0.3", "ap-southeast-1": "127.0.0.4"}
 REGIONS = tuple(HOSTS)
+TEST_HOST = "127.0.0.5"
 GRPC_PORT = 8720
 # Short, so that waiting periods end during a run.
 DAY_SECONDS = 4
@@ -45,7 +46,7 @@ class Site(Installed):
     def __init__(self, binary: str, keys: Path, self_restore: bool, is_grown: bool, cluster_id: str) -> None:
         founders = {region: HOSTS[region] for region in (REGIONS[:1] if is_grown else REGIONS)}
         super().__init__(binary, founders, cluster_id, "--backup-recipient", str(keys / "recipient.pub"))
-        self.keys, self.self_restore = keys, self_restore
+        self.keys, self.self_restore, self.cluster_id = keys, self_restore, cluster_id
         self.began = time.monotonic()
         self.tls = ssl.create_default_context(cafile=self.authority)
         self.administrator = self.credentials()
@@ -125,7 +126,7 @@ class Site(Installed):
     def command(self, *arguments: str) -> Result:
         return self.finish(self.spawn(*arguments))
 
-    def insist(self, *arguments: str, advice: str | None = None, repeats_on: str | None = None) -> str:
+    def insist(self, *arguments: str, advice: tuple[str, ...] = (), repeats_on: str | None = None) -> str:
         """Repeats a command while it exits with 69 or reports `repeats_on`. It must succeed or give the advice."""
         end = time.monotonic() + DEADLINE_SECONDS
         while True:
@@ -135,7 +136,7 @@ class Site(Installed):
                 break
             self._check_processes()
             time.sleep(1)
-        if result.code != 0 and not (result.code == 1 and advice and advice in result.errors):
+        if result.code != 0 and not (result.code == 1 and any(it in result.errors for it in advice)):
             fail(f"meridian {' '.join(arguments)}: {result}")
         return result.output
 
@@ -231,6 +232,16 @@ class Site(Installed):
         finally:
             node.kill()
             node.wait(COMMAND_SECONDS)
+
+    @contextmanager
+    def test_cluster(self, region: str) -> Iterator[Installed]:
+        """Runs another cluster with the same names, whose only Region writes to the folder of this one."""
+        options = ("--backup-recipient", str(self.keys / "recipient.pub"))
+        with Installed(self.binary, {region: TEST_HOST}, self.cluster_id, *options) as other:
+            file = other.directory / region / "node.toml"
+            file.write_text(re.sub(r'(?m)^directory = ".*"', f'directory = "{self.folder(region)}"', file.read_text()))
+            other.start(region)
+            yield other
 
     @contextmanager
     def small_volume(self, region: str) -> Iterator[Path]:

@@ -1,17 +1,29 @@
 """The disasters. Each begins in a healthy cluster and follows its runbook to the end."""
 
 import contextlib
+import json
 import os
 import time
 from collections.abc import Callable
 from pathlib import Path
 
+from botocore.exceptions import ClientError
+
 from harness.checks import fail
+from harness.cluster import output_of
 
 from .ledger import SHARED, Gap
 from .reading import NoAnswer, ask, read_keys
 from .run import Run, Snapshot, report
-from .runbooks import accept_loss, recover, restore, restore_all_folders, restore_damaged_folder, restore_in_any_order
+from .runbooks import (
+    accept_loss,
+    recover,
+    restore,
+    restore_all_folders,
+    restore_arguments,
+    restore_damaged_folder,
+    restore_in_any_order,
+)
 from .site import REGIONS, copy
 from .verdict import await_verdict, judge_status, kill_once_known
 
@@ -278,6 +290,37 @@ def running_clone(run: Run, region: str) -> None:
             file.unlink()
 
 
+def restore_test(run: Run, region: str) -> None:
+    """An auditor asks for a restore test. The operator runs it on the folder, while the Region writes there."""
+    site = run.site
+    run.say(f"{region}: restore --test")
+    identity = str(site.keys / "identity.key")
+    output = output_of(site.binary, "restore", str(site.folder(region)), "--identity", identity, "--test")
+    if "has passed" not in output:
+        fail(f"the restore test has no verdict:\n{output}")
+
+
+def restore_test_on_the_share(run: Run, region: str) -> None:
+    """Someone tests a restore in a second cluster that uses the real folder, and disables every key there."""
+    site, folder = run.site, run.site.folder(region)
+    run.say(f"{region}: restore the folder into a test cluster that writes to it")
+    with site.test_cluster(region) as other:
+        other.run(*restore_arguments(run, region, folder), "--new-cluster")
+        kms = other.kms(region)
+        for key in kms.list_keys()["Keys"]:
+            with contextlib.suppress(ClientError):
+                kms.disable_key(KeyId=key["KeyId"])
+        generation = json.loads(other.run("status", "--output", "json"))["regions"][0]["backup_folder"]["generation"]
+        site.until("status names the test", lambda: generation in site.command("status").output)
+
+    if "--new-cluster" in (advice := site.command("status").output):
+        fail(f"`meridian status` advises to merge the test:\n{advice}")
+    run.check(region)
+    run.say(f"{region}: move the files of the test away")
+    for file in folder.glob(f"*{generation}*"):
+        file.unlink()
+
+
 def full_disk(run: Run, region: str) -> None:
     """The volume of the audit log fills up, so that the Region refuses requests."""
     site = run.site
@@ -408,6 +451,8 @@ DISASTERS: dict[Callable[[Run, str], None], int] = {
     partial_folder: 2,
     empty_mount_points: 2,
     running_clone: 1,
+    restore_test: 1,
+    restore_test_on_the_share: 2,
     full_disk: 1,
     folder_away: 1,
     needless_restores: 1,
