@@ -30,7 +30,8 @@ RUN cp --parents --dereference /usr/bin/meridian $(ldd /usr/bin/meridian | grep 
     && setcap cap_ipc_lock=p usr/bin/meridian \
     && echo 'meridian:x:65532:65532::/var/lib/meridian:/sbin/nologin' >etc/passwd \
     && echo 'meridian:x:65532:' >etc/group \
-    && install -d -m 0700 -o 65532 -g 65532 var/lib/meridian var/backups/meridian
+    && install -d -m 0700 -o 65532 -g 65532 var/lib/meridian var/backups/meridian \
+    && install -d -m 1777 tmp
 
 FROM scratch
 COPY --from=files /image /

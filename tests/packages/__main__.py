@@ -10,7 +10,17 @@ import sys
 
 from . import bases, sources
 
-PARTS = ["image", "compose", "chart_templates", "chart", "debian", "agent_unit", "release"]
+PARTS = [
+    "wheel",
+    "image",
+    "development_image",
+    "compose",
+    "chart_templates",
+    "chart",
+    "debian",
+    "agent_unit",
+    "release",
+]
 
 
 def main(parts: list[str]) -> int:

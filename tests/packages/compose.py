@@ -22,7 +22,7 @@ from harness.tour import follow_tour
 
 from . import bases
 from .sources import BUILD_SECONDS, BUILDER, CLONE, base_images
-from .tools import COMMAND_SECONDS, PORT, PREFIX, ROOT, attempt, call, from_conda
+from .tools import COMMAND_SECONDS, PORT, PREFIX, ROOT, attempt, call, install_compose
 
 PROJECT = f"{PREFIX}-compose"
 COMPOSE = ["docker", "compose", "--file", CLONE / "deploy/compose.yaml"]
@@ -70,9 +70,7 @@ def prometheus(path: str) -> dict:
 
 @claim
 def the_cluster_starts_with_one_port_on_loopback() -> None:
-    plugins = Path(home.name, ".docker/cli-plugins")
-    plugins.mkdir(parents=True)
-    (plugins / "docker-compose").symlink_to(from_conda("docker-compose=2.40.1") / "docker-compose")
+    install_compose(Path(home.name))
     environment.update(base_images())
     compose("up", "--build", "--detach", "--wait")
     equal(published(), [f"127.0.0.1:{PORT}"])

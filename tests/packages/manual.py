@@ -9,6 +9,9 @@ from harness.checks import claim, equal, holds, run
 
 from .tools import MDBOOK, ROOT, call, from_conda
 
+# The pages with commands both for a development cluster and for an installation.
+RUNBOOKS = ("backups", "compromised-key", "drills", "failover", "lost-disk", "members", "outages")
+
 
 def is_broken(page: Path, link: str) -> bool:
     name, _, anchor = link.partition("#")
@@ -25,10 +28,16 @@ def the_site_has_every_page_and_every_link_leads_somewhere() -> None:
         sources = {path.relative_to(ROOT / "docs") for path in (ROOT / "docs").rglob("*.md")} - {Path("SUMMARY.md")}
         pages = [site / str(source.with_suffix(".html")).replace("README", "index") for source in sorted(sources)]
         equal([page.name for page in pages if not page.exists()], [], "the pages that SUMMARY.md lacks")
-        for page in pages:
+        for page in pages + [
+            site / f"{name}.html" for name in ("changelog", "examples", "architecture", "contributing")
+        ]:
             content = page.read_text().partition("<main>")[2].partition("</main>")[0]
             links = re.findall(r'(?:href|src)="([^":]+)"', content)
             equal([link for link in links if is_broken(page, link)], [], f"the broken links of {page.name}")
+            if page.stem in RUNBOOKS:
+                blocks = re.findall(r'(.*)\n<pre><code class="language-(?:sh|bash|console)">(.*)', content)
+                unlabelled = [first for before, first in blocks if not re.search("<strong>Pr(actice|oduction)", before)]
+                equal(unlabelled, [], f"the commands of {page.name} without a label")
 
 
 @claim

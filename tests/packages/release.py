@@ -7,6 +7,7 @@ import json
 import os
 import sys
 import tempfile
+import zipfile
 from pathlib import Path
 
 from harness.checks import claim, equal, holds, run
@@ -53,7 +54,7 @@ if not GIVEN:
 
 @claim
 def every_file_has_its_checksum() -> None:
-    equal(call("sha256sum", "--check", "SHA256SUMS", cwd=OUT).count(": OK"), 6)
+    equal(call("sha256sum", "--check", "SHA256SUMS", cwd=OUT).count(": OK"), 7)
     holds((unpacked("*-manual.tar.gz") / "index.html").exists(), "the manual has a first page")
     holds((unpacked("*-chart.tgz") / "Chart.yaml").exists(), "the chart has its description")
 
@@ -84,6 +85,15 @@ def the_archive_runs_the_tour_and_starts_on_a_bare_debian() -> None:
     version = call("docker", "run", "--rm", "--network=none", mount, bases.debian(), "/opt/meridian", "--version")
     holds(PREBUILT or call("git", "rev-parse", "HEAD", cwd=ROOT)[:12] in version, f"{version} names the commit")
     call(sys.executable, "-m", "tour", tree / "meridian")
+
+
+@claim
+def the_wheel_has_the_program_of_the_archive_and_the_licences() -> None:
+    tree = unpacked("meridian-*[0-9]-linux-*.tar.gz")
+    with zipfile.ZipFile(file("meridian_kms-*-manylinux_2_34_*.whl")) as wheel:
+        for name in ["meridian", LICENSES]:
+            (packed,) = [path for path in wheel.namelist() if path.endswith(f"/{name}")]
+            holds(wheel.read(packed) == (tree / name).read_bytes(), f"the wheel has {name}")
 
 
 @claim

@@ -54,3 +54,10 @@ def from_conda(*packages: str) -> Path:
         call("micromamba", "create", "--yes", "--quiet", "--prefix", place, "--channel", "conda-forge", *packages)
         (place / "ready").touch()
     return place / "bin"
+
+
+def install_compose(home: Path) -> None:
+    """Gives the user with this home directory the command `docker compose`."""
+    plugins = home / ".docker/cli-plugins"
+    plugins.mkdir(parents=True)
+    (plugins / "docker-compose").symlink_to(from_conda("docker-compose=2.40.1") / "docker-compose")

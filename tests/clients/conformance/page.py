@@ -102,7 +102,10 @@ class Page:
         differences = self.board["differences"].get(operation, 0)
         if differences:
             return f"{differences} differences"
-        return "incomplete" if any(line.startswith(f"{operation}: ") for line in self.unexcused) else "complete"
+        if any(line.startswith(f"{operation}: ") for line in self.unexcused):
+            return "incomplete"
+        # No custom key store can be created, so none of the operations on one succeeds.
+        return "always refuses" if operation.endswith("CustomKeyStore") else "complete"
 
     def _unseen(self):
         for kind, title in (
