@@ -48,7 +48,7 @@ def it_takes_the_user_from_pip_install_to_a_verdict() -> None:
     began = time.monotonic()
     install(HOME / "venv", wheel, PYTEST)
     installed = time.monotonic()
-    holds("4 passed" in call("pytest", "examples/pytest", cwd=HOME, env=ENVIRONMENT), "the example's tests pass")
+    holds("4 passed" in call("pytest", "examples/with_pytest", cwd=HOME, env=ENVIRONMENT), "the example's tests pass")
     tested = time.monotonic()
     scenario = ["meridian", "chaos", "run", "region-outage", "--repeat", "--", "python", "examples/job.py"]
     holds(call(*scenario, cwd=HOME, env=ENVIRONMENT).endswith("Passed: region-outage"), "the job passes")

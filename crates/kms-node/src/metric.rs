@@ -1,5 +1,5 @@
 //! Registers families of metrics with the registry of this process, and writes them in Prometheus' text form.
-#![expect(clippy::expect_used, reason = "names and labels are constants, and each family is registered once")]
+#![expect(clippy::expect_used, reason = "names and labels are constants")]
 
 use prometheus::core::Collector;
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntCounterVec, Opts, TextEncoder};
@@ -28,6 +28,10 @@ pub(crate) fn text() -> String {
 
 fn registered<F: Collector + Clone + 'static>(family: prometheus::Result<F>) -> F {
     let family = family.expect("a valid family");
-    prometheus::register(Box::new(family.clone())).expect("a new name");
+    match prometheus::register(Box::new(family.clone())) {
+        // A restore test runs one node after another in its process, and serves no metrics.
+        Err(prometheus::Error::AlreadyReg) => {}
+        outcome => outcome.expect("a family that agrees with the registry"),
+    }
     family
 }

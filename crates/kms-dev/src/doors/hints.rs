@@ -1,7 +1,7 @@
 //! Advice for the person who runs the cluster, when a call shows that an option would help. The caller gets AWS's own error,
 //! which cannot name an option, and test runners often hide it.
 
-use crate::record::aws::operation_of;
+use crate::record::aws::{is_check, operation_of};
 use crate::supervisor::Route;
 use bytes::Bytes;
 use http::Response;
@@ -39,6 +39,7 @@ impl Hints {
             self.look_at_policies(&String::from_utf8_lossy(body));
         }
         if answer.status().is_client_error()
+            && !is_check(head)
             && let Some(signed) = SignedRequest::of(head)
         {
             let regions: Vec<&str> = routes.iter().map(|route| route.region.as_str()).collect();

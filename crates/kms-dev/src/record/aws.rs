@@ -24,10 +24,15 @@ pub(crate) fn operation_of(head: &Parts, body: &[u8]) -> &'static str {
     name.and_then(known_operation).unwrap_or(OTHER)
 }
 
+/// Returns whether a call is a probe or a check of the agent, and not the program's.
+pub(crate) fn is_check(head: &Parts) -> bool {
+    let is_probe = header(head, "user-agent").is_some_and(|agent| agent.starts_with(PROBE));
+    is_probe || head.headers.contains_key(kms_aws::FAILOVER_CHECK)
+}
+
 /// Reads a request; `None` for one that is not the program's. `leg` applies unless the agent has sent it.
 pub(crate) fn arrival(leg: Leg, head: &Parts, body: &[u8]) -> Option<Arrival> {
-    let is_probe = header(head, "user-agent").is_some_and(|agent| agent.starts_with(PROBE));
-    if is_probe || head.headers.contains_key(kms_aws::FAILOVER_CHECK) {
+    if is_check(head) {
         return None;
     }
 

@@ -166,14 +166,17 @@ fn install(
 
     // A node needs a principal. Nobody can call as this one, because no API is served.
     let secret = uuid::Uuid::new_v4().simple();
-    let principal =
-        format!("[[principal]]\naccess_key = \"unused\"\nsecret_key = \"{secret}\"\naccount = \"000000000000\"\n");
+    let (partition, account) = (Partition::of_region(region), "000000000000");
+    let principal = format!(
+        "[[principal]]\naccess_key = 'unused'\nsecret_key = '{secret}'\naccount = '{account}'\n\
+         arn = 'arn:{partition}:iam::{account}:user/unused'\n"
+    );
     files::create_private(&directory.join("principals.toml"), principal.as_bytes())?;
 
     let never_bound = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let template = NodeTemplate {
         region,
-        partition: Partition::of_region(region),
+        partition,
         cluster_id: cluster_id.as_str(),
         node_id: 1,
         bootstrap: true,

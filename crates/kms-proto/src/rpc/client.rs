@@ -14,25 +14,26 @@ use tonic_prost::ProstCodec;
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     grpc: Grpc<Channel>,
-    /// A header of every call.
-    header: Option<(&'static str, AsciiMetadataValue)>,
+    /// The headers of every call.
+    headers: Vec<(&'static str, AsciiMetadataValue)>,
 }
 
 impl Client {
     pub(crate) fn new(channel: Channel) -> Self {
-        Self { grpc: Grpc::new(channel), header: None }
+        Self { grpc: Grpc::new(channel), headers: Vec::new() }
     }
 
     pub(crate) fn message_bytes_max(self, bytes: usize) -> Self {
         Self { grpc: self.grpc.max_decoding_message_size(bytes).max_encoding_message_size(bytes), ..self }
     }
 
-    pub(crate) fn with_header(self, name: &'static str, value: AsciiMetadataValue) -> Self {
-        Self { header: Some((name, value)), ..self }
+    pub(crate) fn with_header(mut self, name: &'static str, value: AsciiMetadataValue) -> Self {
+        self.headers.push((name, value));
+        self
     }
 
     fn completed<T>(&self, mut request: Request<T>) -> Request<T> {
-        if let Some((name, value)) = &self.header {
+        for (name, value) in &self.headers {
             request.metadata_mut().insert(*name, value.clone());
         }
         request

@@ -2,13 +2,15 @@
 
 import base64
 
+import pytest
 from botocore.exceptions import ClientError
 from meridian_kms import Cluster
 from orders import open_order, seal
 
-import pytest
-
-STORED = base64.b64decode("CIPHERTEXT")
+STORED = base64.b64decode(
+    "TVJEAQEBI0VniavN7wEjRWeJq83vAMqIWzUwElyoKOkvwcQpoD6K4nNCDmT4TO0qA0T+ZY92ptRMSXT4"
+    "Mh9e4gkLq/ZAO91pxbaExO8cKfaEftcZHCbQI9a4xp46C4zoLBdebKg="
+)
 
 
 def test_an_order_from_an_earlier_run_opens(meridian: Cluster) -> None:
