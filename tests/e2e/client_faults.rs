@@ -118,6 +118,8 @@ async fn a_timed_fault_ends_and_leaves_the_others_in_force() {
     cluster.chaos(&["kill", EU]).await;
     cluster.chaos(&["pause", AP]).await;
     let healed = cluster.cli(&["chaos", "heal"]).done().stdout;
-    assert_eq!(healed, format!("All links work. Region {AP} is still paused. Region {EU} is still dead.\n"));
+    let advice =
+        format!("`meridian chaos reset --port {}` ends that too.", cluster.front_door().replace("127.0.0.1:", ""));
+    assert_eq!(healed, format!("All links work. Region {AP} is still paused. Region {EU} is still dead. {advice}\n"));
     assert_eq!(state(&cluster).await["faults"], serde_json::json!([]));
 }

@@ -213,8 +213,7 @@ impl Cluster {
     /// Returns `ip:port` of a node's own AWS API. No code of `meridian dev` is between a test and this address.
     #[must_use]
     pub fn api(&self, region: &str) -> String {
-        let door: std::net::SocketAddr = self.door(region).parse().expect("an address");
-        format!("127.0.0.1:{}", door.port() - 10)
+        self.address(region, 0)
     }
 
     /// Returns `ip:port` of a Region for clients, where `meridian dev` injects their faults.

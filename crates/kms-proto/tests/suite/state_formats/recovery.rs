@@ -3,8 +3,9 @@
 use crate::state_formats::samples::{at, initial, ireland, material, multi, sealed, single, virginia};
 use crate::state_formats::strategies;
 use kms_core::control::{
-    ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus, KeptProperties, Position, Positions,
-    RecoveryBody, RegionEntry, RegionRecovery, RegionRole, ReportPositions, ResealMaterial, UnconfirmedKeys,
+    ClusterKeys, ClusterRestore, ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus,
+    KeptProperties, Position, Positions, RecoveryBody, RegionEntry, RegionRecovery, RegionRole, ReportPositions,
+    ResealMaterial, ShortKeyId, UnconfirmedKeys,
 };
 use proptest::collection::{btree_map, btree_set};
 use proptest::option;
@@ -41,8 +42,15 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
             RecoveryBody::ReportPositions(ReportPositions { reached: vec![position()], retired: [7].into() }),
         ),
         ("keep-properties", RecoveryBody::KeepProperties { key_id, added_at, kept }),
+        ("report-restore", RecoveryBody::ReportRestore(restored_cluster())),
+        ("report-mirror", RecoveryBody::ReportMirror(true)),
     ];
     bodies.into_iter().map(|(name, body)| (name, ControlBody::Recovery(body))).collect()
+}
+
+fn restored_cluster() -> ClusterRestore {
+    let source = ClusterKeys([ShortKeyId(0xab), ShortKeyId(u64::MAX)].into());
+    ClusterRestore { source, regions: [ireland(), virginia()].into(), is_done: true }
 }
 
 fn position() -> Position {
@@ -90,7 +98,13 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     );
     let ControlChange::PutRegion(mut with_position) = line(Vec::new(), Fingerprints::default()) else { unreachable!() };
     Arc::make_mut(&mut with_position).recovery.positions = Positions(vec![position()]);
+
+    let mut restored = RegionEntry::clone(&with_position);
+    restored.recovery.cluster_restore = restored_cluster();
+    restored.recovery.is_mirrored = true;
+
     vec![
+        ("region-restored-and-mirrored", ControlChange::PutRegion(Arc::new(restored))),
         ("region-positions", ControlChange::PutRegion(with_position)),
         ("region-recovery", line(Vec::new(), Fingerprints::default())),
         ("region-unconfirmed-keys", line(vec![5; 4], Fingerprints::default())),
@@ -133,7 +147,16 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
         btree_map(strategies::key(), strategies::time(), 0..4).prop_map(RecoveryBody::ReportDestructions);
     let reached = (positions(), btree_set(any::<u64>(), 0..3))
         .prop_map(|(reached, retired)| RecoveryBody::ReportPositions(ReportPositions { reached, retired }));
-    prop_oneof![keep, trust, report, reseal, properties, files, destructions, reached].prop_map(ControlBody::Recovery)
+    let restore = cluster_restore().prop_map(RecoveryBody::ReportRestore);
+    let mirror = any::<bool>().prop_map(RecoveryBody::ReportMirror);
+    prop_oneof![keep, trust, report, reseal, properties, files, destructions, reached, restore, mirror]
+        .prop_map(ControlBody::Recovery)
+}
+
+fn cluster_restore() -> impl Strategy<Value = ClusterRestore> {
+    let source = btree_set(any::<u64>().prop_map(ShortKeyId), 0..3).prop_map(ClusterKeys);
+    (source, btree_set(strategies::region(), 0..3), any::<bool>())
+        .prop_map(|(source, regions, is_done)| ClusterRestore { source, regions, is_done })
 }
 
 pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
@@ -151,18 +174,23 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
         option::of(strategies::time()),
         btree_map(file_kind(), proptest::collection::vec("[a-f0-9]{0,8}", 1..3), 0..3).prop_map(Fingerprints),
         positions().prop_map(Positions),
+        (cluster_restore(), any::<bool>()),
     )
-        .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions)| {
-            RegionRecovery {
-                wrapped_keys,
-                former_wrapped_keys,
-                unconfirmed,
-                store_lost_at,
-                fingerprints,
-                positions,
-                ..Default::default()
-            }
-        })
+        .prop_map(
+            |(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions, reported)| {
+                let (cluster_restore, is_mirrored) = reported;
+                RegionRecovery {
+                    wrapped_keys,
+                    former_wrapped_keys,
+                    unconfirmed,
+                    store_lost_at,
+                    fingerprints,
+                    positions,
+                    cluster_restore,
+                    is_mirrored,
+                }
+            },
+        )
 }
 
 fn positions() -> impl Strategy<Value = Vec<Position>> {

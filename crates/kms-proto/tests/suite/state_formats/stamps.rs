@@ -5,7 +5,7 @@ use crate::state_formats::strategies;
 use kms_core::control::identity::{IdentityChange, Position, Revision, Switch, Switched};
 use kms_core::control::{ControlBody, ControlChange, KeptProperties, RecoveryBody};
 use kms_core::disable::DisableOrder;
-use kms_core::regional::{KeyStamps, Lineage, Property, RegionalChange, Removal, Stamp};
+use kms_core::regional::{KeyStamps, Lineage, Mark, Property, RegionalChange, Removal, Stamp};
 use kms_types::{AliasName, GrantId, Timestamp};
 use proptest::collection::btree_map;
 use proptest::prelude::*;
@@ -81,7 +81,9 @@ fn stamp() -> impl Strategy<Value = Stamp> {
 pub(crate) fn of_key() -> impl Strategy<Value = KeyStamps> {
     let property = prop_oneof![
         select(SINGLE.to_vec()),
-        ".{0,4}".prop_map(Property::Tag),
+        select(vec![Property::Mark(Mark::Awaited), Property::Mark(Mark::MovedTags), Property::AnyImport]),
+        // The API takes no empty tag key. The codec stores a mark under it.
+        ".{1,4}".prop_map(Property::Tag),
         strategies::material().prop_map(Property::Import),
     ];
     let lineage = (stamp(), stamp(), any::<bool>());
@@ -127,7 +129,6 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
 
 #[test]
 fn marks_are_stored_as_the_tags_and_the_import_that_earlier_versions_know() {
-    use kms_core::regional::Mark;
     use kms_proto::regional_codec::{change_to_row, row_to_change};
     use kms_proto::state::v1::{self as pb, key_stamps::own};
     use prost::Message as _;
