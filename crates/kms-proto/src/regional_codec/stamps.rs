@@ -55,6 +55,14 @@ pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
     let own = stamps.own.iter().map(|(property, stamp)| Own { property: property_message(property), stamp: stamp.0 });
     let mut own: Vec<Own> = own.collect();
     own.sort_by(|a, b| stored_order(a).cmp(&stored_order(b)));
+    // Earlier versions kept a tombstone for any tag name, also that of a mark. A row has each name once.
+    own.dedup_by(|next, kept| {
+        let is_same = next.property == kept.property;
+        if is_same {
+            kept.stamp = kept.stamp.max(next.stamp);
+        }
+        is_same
+    });
 
     let KeyStamps { base, listed, waits_disabled, lineage, .. } = *stamps;
     let lineage = lineage.map(|it| pb::key_stamps::Lineage {

@@ -24,7 +24,9 @@ impl Service {
         let access = self.access(&caller, Action::UntagResource).with(|r| r.tag_keys(Names::of(&request.tag_keys)));
         let entry = self.resolve(&access, &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::UntagResource)?;
-        let tag_keys = request.tag_keys.iter().cloned().collect();
+
+        // A reserved tag never exists. Its tombstone would be read as one of the store's own marks.
+        let tag_keys = request.tag_keys.iter().filter(|key| !super::tags::is_reserved(key)).cloned().collect();
         self.change_key(&entry, RegionalBody::Untag(entry.record.key_id, tag_keys)).await?;
         self.share_tags(&entry, |key| request.tag_keys.iter().any(|changed| changed == key)).await;
         Ok(())

@@ -40,6 +40,21 @@ async fn tags_can_be_added_replaced_and_removed() {
 }
 
 #[tokio::test]
+async fn removing_a_reserved_tag_leaves_no_tombstone() {
+    let cluster = Cluster::new(&[HERE]);
+    let key_id = cluster.create(HERE, CreateKeyRequest::default()).await.arn.key_id;
+
+    let tag_keys = vec!["aws:awaited".to_owned(), "team".to_owned()];
+    cluster
+        .at(HERE)
+        .untag_resource(admin(UntagResourceRequest { key_id: key_id.to_string(), tag_keys }))
+        .await
+        .unwrap();
+
+    assert_eq!(cluster.regional(HERE).stamped(&key_id), [kms_core::regional::Property::Tag("team".to_owned())]);
+}
+
+#[tokio::test]
 async fn invalid_tags_have_the_errors_of_aws() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.key(HERE).await;

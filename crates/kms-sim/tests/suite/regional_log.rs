@@ -24,7 +24,8 @@ use proptest::test_runner::FileFailurePersistence;
 use std::collections::{BTreeMap, BTreeSet};
 
 fn ask() -> impl Strategy<Value = Ask> {
-    let (key, material, grant) = (0..3_u8, 0..4_u8, 0..6_u8);
+    // No imported material has the ID zero, because real IDs are hashes. The codec relies on that.
+    let (key, material, grant) = (0..3_u8, 1..5_u8, 0..6_u8);
     let kind = select(vec![Kind::Own, Kind::External, Kind::External, Kind::ExternalMac]);
     prop_oneof![
         4 => (key.clone(), kind).prop_map(|(key, kind)| Ask::CreateKey { key, kind }),

@@ -42,7 +42,8 @@ keys from the other Regions. The restore then merges the backup into it. For eac
 and grant the later change wins, and key material only grows. Keys that were destroyed after the
 backup are skipped. Files and folders can be restored in any order. The plan names what may have
 been revoked since the backup. Repeat the command after an interruption: it continues. It exits with
-code 0 only if everything in the backup is restored, and after a folder only if the Region is complete.")]
+code 0 only if everything in the backup is restored. After a restore from a folder, the Region must
+also be complete.")]
 pub(crate) struct RestoreArgs {
     /// The backup: a file, or a backup folder.
     file: PathBuf,

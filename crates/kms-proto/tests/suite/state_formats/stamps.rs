@@ -148,3 +148,18 @@ fn marks_are_stored_as_the_tags_and_the_import_that_earlier_versions_know() {
     assert_eq!(stored.collect::<Vec<_>>(), [tags.as_slice(), &imports].concat());
     assert_eq!(row_to_change(&row.key, &value).unwrap(), change);
 }
+
+#[test]
+fn a_row_opens_if_a_tombstone_has_the_name_of_a_mark() {
+    use kms_proto::regional_codec::{change_to_row, row_to_change};
+
+    let with = |own: &[(Property, Stamp)]| {
+        let stamps = KeyStamps { own: own.iter().cloned().collect(), ..KeyStamps::default() };
+        RegionalChange::PutStamps(single(), stamps.into())
+    };
+    let (tag, mark) = (Property::Tag("aws:awaited".to_owned()), Property::Mark(Mark::Awaited));
+
+    let row = change_to_row(&with(&[(tag, Stamp(7)), (mark.clone(), Stamp(9))]));
+
+    assert_eq!(row_to_change(&row.key, &row.value.unwrap()), Ok(with(&[(mark, Stamp(9))])));
+}

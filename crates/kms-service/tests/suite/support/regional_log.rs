@@ -77,6 +77,12 @@ impl TestRegionalLog {
         self.inner.lock().unwrap().materials.keys().filter(|(key, _)| key == key_id).count()
     }
 
+    /// Returns the properties of a key that have a stamp of their own.
+    pub(crate) fn stamped(&self, key_id: &KeyId) -> Vec<kms_core::regional::Property> {
+        let inner = self.inner.lock().unwrap();
+        inner.state.stamps(inner.state.key(key_id).unwrap()).own.keys().cloned().collect()
+    }
+
     fn apply(&self, body: RegionalBody) -> RegionalOutcome {
         let mut inner = self.inner.lock().unwrap();
         let Inner { state, materials, applied } = &mut *inner;
