@@ -193,6 +193,8 @@ async fn a_backup_restores_only_its_own_region_and_opens_only_for_its_recipient(
     let other = files.identity.replace("/keys/", "/other/");
     let directory = other.strip_suffix("/identity.key").unwrap();
     drop(cluster.cli_async(&["backup", "keygen", "--out", directory]).await.done());
+    let public = meridian_tests::cli::run(&["restore", &files.backup, "--identity", &files.recipient, "--verify"]);
+    assert!(public.stderr.contains("this is the public key of the backups"), "{}", public.stderr);
     let wrong = meridian_tests::cli::run(&["restore", &files.backup, "--identity", &other, "--verify"]);
     assert_eq!(wrong.code, 1, "{wrong:?}");
     assert!(wrong.stderr.contains("for the recipient"), "{wrong:?}");

@@ -23,17 +23,30 @@ const SPECS: [KeySpec; 7] = [
 
 /// `K` is [`Groups`], or in early versions of local-kms a list of symmetric keys.
 #[derive(Deserialize)]
-#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+#[serde(deny_unknown_fields)]
 struct Document<K> {
+    #[serde(rename = "Keys")]
     keys: Option<K>,
+    #[serde(rename = "Aliases")]
     aliases: Option<Vec<Alias>>,
+    // These three are not local-kms's. That emulator takes any access key, so its users have one to declare.
+    account: Option<String>,
+    access_key: Option<String>,
+    secret_key: Option<String>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 struct Groups {
     symmetric: Option<Symmetric>,
     asymmetric: Option<Asymmetric>,
+}
+
+impl Groups {
+    fn entries(self) -> Vec<Entry> {
+        let Asymmetric { ecc, rsa } = self.asymmetric.unwrap_or_default();
+        [self.symmetric.unwrap_or_default().aes, ecc, rsa].into_iter().flatten().flatten().collect()
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -77,20 +90,17 @@ struct Alias {
 
 /// Converts the file into a seed of our own form.
 pub(super) fn parse(source: &Source) -> Result<File, ClientError> {
-    let (entries, aliases) = match read::<Document<Groups>>(source) {
-        Ok(Document { keys, aliases }) => {
-            let Groups { symmetric, asymmetric } = keys.unwrap_or_default();
-            let Asymmetric { ecc, rsa } = asymmetric.unwrap_or_default();
-            ([symmetric.unwrap_or_default().aes, ecc, rsa].into_iter().flatten().flatten().collect(), aliases)
-        }
-        Err(mistake) => {
-            let Document { keys, aliases } = read::<Document<Vec<Entry>>>(source).or(Err(mistake))?;
-            (keys.unwrap_or_default(), aliases)
-        }
-    };
+    match read::<Document<Groups>>(source) {
+        Ok(document) => convert(source, document, Groups::entries),
+        Err(mistake) => convert(source, read::<Document<Vec<Entry>>>(source).or(Err(mistake))?, |entries| entries),
+    }
+}
 
+fn convert<K>(source: &Source, document: Document<K>, entries: fn(K) -> Vec<Entry>) -> Result<File, ClientError> {
+    let entries = document.keys.map(entries).unwrap_or_default();
     let mut keys = entries.into_iter().map(|entry| key(source, entry)).collect::<Result<Vec<_>, _>>()?;
-    for Alias { alias_name, target_key_id } in aliases.unwrap_or_default() {
+
+    for Alias { alias_name, target_key_id } in document.aliases.unwrap_or_default() {
         let alias = Spanned::new(place_of(source, &alias_name), alias_name);
         let target = target_key_id.rsplit('/').next().unwrap_or_default();
         match keys.iter_mut().find(|key| key.get_ref().id.as_ref().is_some_and(|id| id.get_ref() == target)) {
@@ -98,7 +108,15 @@ pub(super) fn parse(source: &Source) -> Result<File, ClientError> {
             None => return Err(source.mistake(&alias, format_args!("the file has no key with the ID of {alias}"))),
         }
     }
-    Ok(File { key: keys, ..File::default() })
+
+    let text = |name: &str, value: Option<String>| Some(Spanned::new(place_of(source, name), value?));
+    Ok(File {
+        account: text("account", document.account),
+        access_key: text("access_key", document.access_key),
+        secret_key: text("secret_key", document.secret_key),
+        key: keys,
+        ..File::default()
+    })
 }
 
 fn read<T: DeserializeOwned>(source: &Source) -> Result<T, ClientError> {
@@ -161,6 +179,14 @@ mod tests {
             assert_eq!(key.material.as_ref().unwrap().get_ref(), &STANDARD.encode([1; 32]));
             assert_eq!(key.aliases[0].get_ref(), "alias/a");
         }
+    }
+
+    #[test]
+    fn the_file_can_declare_an_account_and_an_access_key() {
+        let file = parsed("account: 000000000000\naccess_key: test\nsecret_key: 123\nKeys: []\n").unwrap();
+
+        let declared = [file.account, file.access_key, file.secret_key].map(|text| text.unwrap().into_inner());
+        assert_eq!(declared, ["000000000000", "test", "123"]);
     }
 
     #[test]

@@ -15,7 +15,7 @@ use kms_client::Client;
 use kms_client::restore::{self, FolderFacts, Input, Options};
 use kms_core::control::ShortKeyId;
 use kms_core::recovery::restore::{Answer, Preference, ReplicaName};
-use kms_crypto::BackupIdentity;
+use kms_crypto::{BackupIdentity, BackupRecipient};
 use kms_node::config::read_private_text;
 use kms_node::node::system::SystemEntropy;
 use kms_types::KeyId;
@@ -274,7 +274,7 @@ fn read_listed<F: PartialEq, T>(
 fn regions_in(directory: &Path) -> anyhow::Result<Vec<RegionFiles>> {
     let all = RegionFiles::all(directory).with_context(|| directory.display().to_string())?;
     if all.is_empty() {
-        let text = "is not a backup folder; for a directory with files of `meridian backup`, name one of them";
+        let text = "is not a backup folder, or it is empty. If it has files of `meridian backup`, name one of them";
         return Err(Failure::failed(format!("{} {text}", directory.display())).into());
     }
     Ok(all)
@@ -289,8 +289,15 @@ fn failure(error: ReadError) -> Failure {
 
 fn read_identity(path: &Path) -> anyhow::Result<BackupIdentity> {
     let wrong = |reason: String| Failure::configuration(format!("{}: {reason}", path.display()));
-    let text = read_private_text(path).map_err(|problem| wrong(problem.message))?;
-    Ok(BackupIdentity::parse(&text).map_err(|error| wrong(error.to_string()))?)
+    let text = read_private_text(path).map_err(|problem| problem.message);
+
+    match text.and_then(|text| BackupIdentity::parse(&text).map_err(|error| error.to_string())) {
+        Ok(identity) => Ok(identity),
+        Err(_) if kms_files::text_file::read(path).is_ok_and(|text| BackupRecipient::parse(&text).is_ok()) => {
+            Err(wrong("this is the public key of the backups; give their identity, identity.key".to_owned()).into())
+        }
+        Err(reason) => Err(wrong(reason).into()),
+    }
 }
 
 fn key_id(text: &str) -> Result<KeyId, String> {

@@ -75,6 +75,9 @@ impl Backups {
     /// Adds the steps for backups to the instructions for a machine.
     pub(super) fn added_to(&self, installation: &str) -> String {
         let folder = &self.section.directory;
+        if !self.systemd && folder == LOCAL_FOLDER {
+            return format!("{installation}\nBackup folder     {folder}, in each Region's directory");
+        }
         if !self.systemd {
             return format!("{installation}\nBackup folder     {folder}; the node does not create it");
         }
