@@ -27,7 +27,8 @@ async fn stale_folder(mut scene: Scene, level: u64) {
     put_back(&scene.folder.path);
     scene.cluster.start_again(US).await;
     if level >= POSITIONS_FROM {
-        drop(scene.restore(&[]).await.done());
+        let restored = scene.restore(&[]).await;
+        assert!(restored.code == 1 && restored.stderr.contains("still incomplete"), "{restored:?}");
         let status = scene.cluster.cli(&["status"]).await;
         assert!(status.code == 69 && status.stdout.contains("lacks changes"), "{status:?}");
         drop(scene.cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
