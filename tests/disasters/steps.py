@@ -326,12 +326,13 @@ def full_disk(run: Run, region: str) -> None:
     site = run.site
     run.say(f"{region}: restart with a small volume, and fill it")
     with site.small_volume(region) as volume:
-        with contextlib.suppress(OSError), open(volume / "filler", "wb", buffering=0) as filler:
-            while True:
-                filler.write(bytes(4096))
         connection = site.connect(region)
 
         def refuses() -> bool:
+            # Each attempt fills the volume again, because the node gives up its journal when space runs short.
+            with contextlib.suppress(OSError), open(volume / "filler", "ab", buffering=0) as filler:
+                while True:
+                    filler.write(bytes(4096))
             return any(connection.send("GenerateRandom", {"NumberOfBytes": 1}).status != 200 for _ in range(500))
 
         site.until(f"{region} refuses requests", refuses)

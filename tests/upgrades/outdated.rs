@@ -91,7 +91,8 @@ async fn copy_started_and_discarded(mut scene: Scene, released: &Path) {
     scene.start_in_vain(released).await;
     std::fs::remove_dir_all(scene.cluster.data_dir(US)).unwrap();
     scene.cluster.start_again(US).await;
-    drop(earlier.restore(&scene.cluster, &["--to", US, "--yes"]).await.done());
+    let restored = earlier.restore(&scene.cluster, &["--to", US, "--yes"]).await;
+    assert!(restored.code == 1 && restored.stderr.contains("still incomplete"), "{restored:?}");
     scene.cluster.kill(US);
     scene.cluster.start_again(US).await;
     scene.restore_leaves_disabled(&scene.keys).await;
