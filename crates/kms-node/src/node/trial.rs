@@ -32,7 +32,7 @@ use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-/// Longest wait until the new cluster can take a restore, and the pause between two looks.
+/// Longest wait until the new cluster can take a restore, and the pause between two checks.
 const START_DEADLINE: Duration = Duration::from_secs(60);
 const START_PAUSE: Duration = Duration::from_millis(20);
 
