@@ -117,10 +117,10 @@ async fn faults_begin_and_end_by_http_and_a_reset_ends_all() {
     assert_eq!(http1::get(&cluster.front_door(), "/readyz").await.status, 200);
     let list = |region| cluster.kms(region).list_keys().send();
 
-    let disabled = json!({ "fault": "fail", "region": EU, "error": "DisabledException" });
-    assert_eq!(control(&cluster, "begin", &disabled).await, 200);
-    assert_eq!(refused(list(EU).await).code, "DisabledException");
-    assert_eq!(control(&cluster, "end", &disabled).await, 200);
+    let failure = json!({ "fault": "fail", "region": EU, "error": "InvalidMarkerException" });
+    assert_eq!(control(&cluster, "begin", &failure).await, 200);
+    assert_eq!(refused(list(EU).await).code, "InvalidMarkerException");
+    assert_eq!(control(&cluster, "end", &failure).await, 200);
     list(EU).await.unwrap();
 
     for (fault, region) in [("kill", US), ("pause", EU), ("isolate", EU), ("throttle", EU)] {
