@@ -51,6 +51,7 @@ pub struct TemporaryCredentials {
 }
 
 /// Creates a client of CloudWatch that signs for `region` as the development administrator and never retries.
+#[cfg(feature = "slow")]
 #[must_use]
 pub fn cloud_watch(endpoint: &str, region: &str) -> aws_sdk_cloudwatch::Client {
     let config = aws_sdk_cloudwatch::Config::builder()

@@ -63,8 +63,7 @@ fn modified(path: &Path) -> Option<SystemTime> {
 fn build(directory: &Path) {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    // With a test among its targets, Cargo selects the features of `cargo test --workspace` and builds no library again.
-    command.args(["build", "--workspace", "--bin", "meridian", "--test", "architecture"]);
+    command.arg("build");
     command.arg("--manifest-path").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml"));
     command.arg("--target-dir").arg(directory.parent().expect("the profile's directory has a parent"));
     if directory.ends_with("release") {

@@ -57,7 +57,7 @@ impl Processes {
     }
 
     /// Returns whether a caller is the member; `None` if only a probe can show that.
-    fn recognise(&self, region: &RegionName, caller: ProcessId) -> Option<bool> {
+    fn recognise(&self, region: &RegionName, caller: ProcessId, now: Instant) -> Option<bool> {
         let mut all = self.lock();
         let known = all.get_mut(region)?;
         if known.member == Some(caller) {
@@ -65,25 +65,25 @@ impl Processes {
         }
 
         let (_, latest_call) = known.clones.get_mut(&caller)?;
-        *latest_call = Instant::now();
+        *latest_call = now;
         Some(false)
     }
 
-    fn note_clone(&self, region: &RegionName, clone: ProcessId) {
+    fn note_clone(&self, region: &RegionName, clone: ProcessId, now: Instant) {
         let mut all = self.lock();
         let clones = &mut all.entry(region.clone()).or_default().clones;
         if clones.len() >= CLONES_MAX {
             clones.pop_first();
         }
-        if clones.insert(clone, (Instant::now(), Instant::now())).is_none() {
+        if clones.insert(clone, (now, now)).is_none() {
             tracing::warn!(%region, "the caller is not the node that answers at this Region's address, and is refused");
         }
     }
 
     /// Returns the Regions in whose name a second process is calling.
-    pub(super) fn cloned_regions(&self) -> Vec<RegionName> {
+    pub(super) fn cloned_regions(&self, now: Instant) -> Vec<RegionName> {
         let is_calling = |(first, latest): &(Instant, Instant)| {
-            latest.duration_since(*first) >= REPORTED_AFTER && latest.elapsed() < REPORTED_FOR
+            latest.duration_since(*first) >= REPORTED_AFTER && now.duration_since(*latest) < REPORTED_FOR
         };
         let all = self.lock();
         let cloned = all.iter().filter(|(_, known)| known.clones.values().any(is_calling));
@@ -103,7 +103,7 @@ impl Inner {
         // A former member has no address any more.
         let Some(member) = self.members.peer_in(region) else { return Ok(()) };
 
-        let mut is_member = self.processes.recognise(region, caller);
+        let mut is_member = self.processes.recognise(region, caller, Instant::now());
         // Raft's messages must not wait for a probe that will get no answer.
         if is_member.is_none() && (unconfirmed == Unconfirmed::Refuse || self.answers_probes(&member)) {
             is_member = self.ask_address(&member, caller).await;
@@ -119,7 +119,7 @@ impl Inner {
     /// Records a probe of a second process, so that an idle one stays reported.
     pub(crate) fn note_prober(&self, region: &RegionName, caller: Option<ProcessId>) {
         if let Some(caller) = caller {
-            self.processes.recognise(region, caller);
+            self.processes.recognise(region, caller, Instant::now());
         }
     }
 
@@ -139,7 +139,7 @@ impl Inner {
 
         let is_member = answer.process_id.map(ProcessId) == Some(caller);
         if !is_member {
-            self.processes.note_clone(&member.region, caller);
+            self.processes.note_clone(&member.region, caller, Instant::now());
         }
         Some(is_member)
     }
@@ -149,22 +149,23 @@ impl Inner {
 mod tests {
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_second_process_is_reported_while_it_keeps_calling() {
+    #[test]
+    fn a_second_process_is_reported_while_it_keeps_calling() {
         let (processes, region) = (Processes::default(), RegionName::parse("eu-west-1").unwrap());
         let [member, clone] = [ProcessId(1), ProcessId(2)];
+        let mut now = Instant::now();
         processes.note_answer(&region, Some(member));
-        assert_eq!([member, clone].map(|caller| processes.recognise(&region, caller)), [Some(true), None]);
+        assert_eq!([member, clone].map(|caller| processes.recognise(&region, caller, now)), [Some(true), None]);
 
-        processes.note_clone(&region, clone);
-        assert_eq!(processes.cloned_regions(), [], "one late call is no clone");
-        tokio::time::advance(REPORTED_AFTER).await;
-        assert_eq!(processes.recognise(&region, clone), Some(false));
-        assert_eq!(processes.cloned_regions(), std::slice::from_ref(&region));
-        tokio::time::advance(REPORTED_FOR).await;
-        assert_eq!(processes.cloned_regions(), []);
+        processes.note_clone(&region, clone, now);
+        assert_eq!(processes.cloned_regions(now), [], "one late call is no clone");
+        now += REPORTED_AFTER;
+        assert_eq!(processes.recognise(&region, clone, now), Some(false));
+        assert_eq!(processes.cloned_regions(now), std::slice::from_ref(&region));
+        now += REPORTED_FOR;
+        assert_eq!(processes.cloned_regions(now), []);
 
         processes.note_answer(&region, Some(clone));
-        assert_eq!(processes.recognise(&region, clone), Some(true), "the address has moved to it");
+        assert_eq!(processes.recognise(&region, clone, now), Some(true), "the address has moved to it");
     }
 }

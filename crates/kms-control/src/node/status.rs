@@ -173,7 +173,7 @@ impl Inner {
             state_fault: self.state_fault(),
             is_unfounded: self.founding_id.is_unset() && !self.founding.exists(),
             of_other_founding: self.founding_id.refused(),
-            cloned_regions: self.processes.cloned_regions(),
+            cloned_regions: self.processes.cloned_regions(tokio::time::Instant::now()),
             peers,
         }
     }

@@ -1,4 +1,4 @@
-//! Tests of the control log on real stores and real connections.
+//! Tests of the control log on real stores.
 #![expect(
     clippy::expect_used,
     clippy::indexing_slicing,
@@ -8,10 +8,6 @@
     reason = "a step that fails is the result of the test"
 )]
 
-mod cluster;
-mod harness;
-mod lost_majority;
-mod members;
-mod older_store;
 mod openraft_suite;
+mod samples;
 mod storage;

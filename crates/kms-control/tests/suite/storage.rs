@@ -1,6 +1,6 @@
 //! Crashes and damage: what the log store and the state machine keep, and what stops them.
 
-use crate::harness::{create_key, region, register};
+use crate::samples::{create_key, region, register};
 use futures::stream;
 use kms_control::{ControlError, ControlObserver, LogStore, SnapshotData, StateMachine, TypeConfig};
 use kms_core::control::{

@@ -4,21 +4,16 @@
 mod relay;
 mod socket;
 
+pub use crate::samples::{REGIONS, create_key, region, register};
 use kms_control::{
     Connecting, ControlConfig, ControlError, ControlNode, ControlObserver, ControlPorts, ControlRole, LocalReplicas,
     Member, MissingMaterial, OpenTunnel, PeerDialer, PeerRegion,
 };
-use kms_core::control::{
-    ControlBody, ControlChange, ControlEffect, ControlState, CreateKeySet, InitialProperties, ProposalId, RegionRole,
-    RegisterRegion, SealedBox,
-};
+use kms_core::control::{ControlChange, ControlEffect, ControlState, ProposalId, RegionRole};
 use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_service::{Clock, ControlLog, ReplicaAccess, ReplicaReport};
 use kms_store::{Keyspace, MemoryStore, Store as _};
-use kms_types::{
-    AccountId, AliasName, ClusterId, KeyId, KeyMaterialId, KeySpec, KeyState, KeyUsage, NameEpoch, Origin, RegionName,
-    Timestamp,
-};
+use kms_types::{AccountId, AliasName, ClusterId, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
 pub use relay::Link;
 use relay::Relay;
 use socket::Address;
@@ -35,16 +30,9 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Server};
 use tonic::{Request, Status};
 
-pub const REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
-/// Regions for members that join later.
-const MORE_REGIONS: [&str; 2] = ["eu-north-1", "ca-central-1"];
 /// Longest wait for anything in these tests.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const ELECTION_MAX: Duration = Duration::from_millis(1_200);
-
-pub fn region(index: usize) -> RegionName {
-    RegionName::parse(REGIONS.iter().chain(&MORE_REGIONS).nth(index).unwrap()).unwrap()
-}
 
 /// Nodes with links between them, three unless a test wants another number. The number of a node is its index plus one.
 pub struct Cluster {
@@ -370,29 +358,6 @@ pub fn registered(state: &ControlState, index: usize) -> u8 {
     let entry = state.region(&region(index)).unwrap();
     let unconfirmed = entry.recovery.unconfirmed.as_ref().map(|keys| &keys.signing_public_key);
     unconfirmed.unwrap_or(&entry.signing_public_key)[0]
-}
-
-pub fn register(key: u8) -> ControlBody {
-    ControlBody::RegisterRegion(RegisterRegion {
-        sealing_public_key: vec![1; 32],
-        role: RegionRole::Full,
-        signing_public_key: vec![key; 32],
-    })
-}
-
-pub fn create_key(index: usize, number: u8) -> ControlBody {
-    ControlBody::CreateKeySet(CreateKeySet {
-        key_id: KeyId::multi_region([number; 16]),
-        account: AccountId::parse("111122223333").unwrap(),
-        spec: KeySpec::SymmetricDefault,
-        usage: KeyUsage::EncryptDecrypt,
-        origin: Origin::AwsKms,
-        first: Some((
-            KeyMaterialId::from_bytes([number; 32]),
-            SealedBox { source: region(index), bytes: vec![number; 64] },
-        )),
-        initial: InitialProperties::default(),
-    })
 }
 
 /// Connects a node to the others by their addresses, `node-` and the index.
