@@ -1,4 +1,6 @@
-"""The DynamoDB Encryption Client for Python with keys of a cluster: `python -m dynamodb_encryption_client ENDPOINT`.
+"""The DynamoDB Encryption Client for Python with keys of a cluster.
+
+Usage: `python -m clients.dynamodb_encryption_client ENDPOINT`.
 
 Items are stored in a stub in this process, keys in the cluster. This includes the branch keys of the hierarchical
 keyring, which the newer libraries store in DynamoDB.

@@ -1,4 +1,4 @@
-"""The AWS Encryption SDK for Python with keys of a development cluster: `python -m encryption_sdk ENDPOINT`.
+"""The AWS Encryption SDK for Python with keys of a development cluster: `python -m clients.encryption_sdk ENDPOINT`.
 
 MRK-aware keyrings and providers, strict or with discovery, decrypt in one Region what was encrypted in another; others
 do not. Keyrings of the material providers library and the older master key providers can read each other's messages.

@@ -1,4 +1,4 @@
-"""MongoDB's client-side field level encryption with keys of a cluster: `python -m mongodb_encryption ENDPOINT`.
+"""MongoDB's client-side field level encryption with keys of a cluster: `python -m clients.mongodb_encryption ENDPOINT`.
 
 libmongocrypt writes the requests to KMS and reads the answers itself, byte by byte. It needs no MongoDB server: the key
 vault is a list in this process.

@@ -1,4 +1,4 @@
-"""The Amazon S3 Encryption Client for Python with keys of a cluster: `python -m s3_encryption_client ENDPOINT`.
+"""The Amazon S3 Encryption Client for Python with keys of a cluster: `python -m clients.s3_encryption_client ENDPOINT`.
 
 Objects are stored in a stub in this process, keys in the cluster.
 """

@@ -1,4 +1,4 @@
-//! The switch of the IAM API and managed policies across an upgrade, a restart and a restore. `tests/clients/iam.py` has
+//! The switch of the IAM API and managed policies across an upgrade, a restart and a restore. `tests/acceptance/iam.py` has
 //! the operations.
 
 use crate::earlier_data::vectors;

@@ -13,8 +13,7 @@ import tempfile
 import urllib.request
 from pathlib import Path
 
-from console.scene import Console
-
+from acceptance.console.scene import Console
 from harness import page
 from harness.checks import claim, equal, eventually, holds, run
 from harness.regions import ACCOUNT, AP, EU, US

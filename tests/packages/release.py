@@ -84,7 +84,7 @@ def the_archive_runs_the_tour_and_starts_on_a_bare_debian() -> None:
     mount = f"--volume={tree}:/opt:ro"
     version = call("docker", "run", "--rm", "--network=none", mount, bases.debian(), "/opt/meridian", "--version")
     holds(PREBUILT or call("git", "rev-parse", "HEAD", cwd=ROOT)[:12] in version, f"{version} names the commit")
-    call(sys.executable, "-m", "tour", tree / "meridian")
+    call(sys.executable, "-m", "acceptance.tour", tree / "meridian")
 
 
 @claim

@@ -1,4 +1,4 @@
-//! Tests that cannot run on this machine. `tests/clients/harness/checks.py` has the same rule for the client scripts.
+//! Tests that cannot run on this machine. `tests/harness/checks.py` has the same rule for the client scripts.
 
 use std::io::Write as _;
 

@@ -1,4 +1,4 @@
-"""`python -m aws_cli_walk ENDPOINT`: runs all checks; the exit code is 1 if one fails."""
+"""`python -m clients.aws_cli_walk ENDPOINT`: runs all checks; the exit code is 1 if one fails."""
 
 import sys
 

@@ -1,4 +1,4 @@
-"""`python -m boto3_walk ENDPOINT`: runs all checks; the exit code is 1 if one fails."""
+"""`python -m clients.boto3_walk ENDPOINT`: runs all checks; the exit code is 1 if one fails."""
 
 import sys
 

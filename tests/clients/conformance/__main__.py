@@ -1,5 +1,5 @@
-"""`python -m conformance board ENDPOINT`: sends the derived requests to a running server.
-`python -m conformance page FILE RECORDINGS`: checks the recorded answers, and compares or writes the page.
+"""`python -m clients.conformance board ENDPOINT`: sends the derived requests to a running server.
+`python -m clients.conformance page FILE RECORDINGS`: checks the recorded answers, and compares or writes the page.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""`python -m every_operation ENDPOINT`: checks every operation in every key state, and the common errors.
+"""`python -m clients.every_operation ENDPOINT`: checks every operation in every key state, and the common errors.
 
 The exit code is 1 if an answer differs from the tables.
 """

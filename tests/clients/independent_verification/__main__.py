@@ -1,4 +1,4 @@
-"""`python -m independent_verification ENDPOINT`: the exit code is 1 if a result differs."""
+"""`python -m clients.independent_verification ENDPOINT`: the exit code is 1 if a result differs."""
 
 import sys
 from importlib.metadata import version

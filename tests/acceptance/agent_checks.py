@@ -1,0 +1,340 @@
+"""The agent's rules, checks and credentials, with narrow permissions: `python -m acceptance.agent_checks MERIDIAN`."""
+
+import base64
+import json
+import signal
+import subprocess
+import sys
+import urllib.request
+from contextlib import contextmanager
+from pathlib import Path
+
+from harness.agent import Agent, Proxy, clean_environment
+from harness.alone import alone
+from harness.checks import about, claim, equal, eventually, holds, run
+from harness.cluster import COMMAND_SECONDS
+from harness.company import HOSTS, IAM, Company, allow, credentials_of, document, key_policy, outcome
+from harness.installed import OPERATIONS_PORT, Installed
+from harness.regions import AP, EU, US, arn, create
+
+PLAIN = b"a card number"
+THROTTLED = (400, "ThrottlingException")
+
+
+@contextmanager
+def behind_agent(credentials, *options, **variables):
+    """Yields an agent, a client of it, and a proxy before each Region. `variables` replace its credentials."""
+    proxies = {region: Proxy(cluster, region) for region in HOSTS}
+    variables = variables or {"AWS_ACCESS_KEY_ID": credentials[0], "AWS_SECRET_ACCESS_KEY": credentials[1]}
+    with Agent(
+        cluster, *(options or ["--patience=10s"]), *(proxy.option for proxy in proxies.values()), **variables
+    ) as agent:
+        yield agent, company.client(credentials, url=agent.url), proxies
+
+
+def encrypt(kms, key, **context):
+    return outcome(kms.encrypt, KeyId=key, Plaintext=PLAIN, EncryptionContext=context)
+
+
+def profile(name, credentials):
+    return f"[{name}]\naws_access_key_id = {credentials[0]}\naws_secret_access_key = {credentials[1]}\n"
+
+
+@claim
+def a_denial_elsewhere_replaces_neither_the_late_answer_of_home_nor_its_error():
+    key = company.key(EU, AP)
+    company.grant(key, "user/grantee", US)
+    with behind_agent(grantee, "--patience=500ms") as (_, kms, proxies):
+        proxies[US].delay = 1.5
+        equal([encrypt(kms, key), encrypt(kms, key)], ["ok", "ok"])
+        holds(proxies[EU].seen or proxies[AP].seen, "another Region was asked")
+
+        proxies[US].delay = 0
+        for fault, code in ((THROTTLED, "ThrottlingException"), ("lose", "ServiceUnavailableException")):
+            proxies[US].fault = fault
+            equal(encrypt(kms, key), code)
+
+
+@claim
+def what_home_has_refused_stays_there_until_it_allows_it_again():
+    condition = {"StringEquals": {"kms:EncryptionContext:tenant": "closed"}}
+    key = company.key(
+        EU,
+        alias="alias/tenants",
+        Policy=key_policy(allow("kms:Encrypt", Effect="Deny", Principal="*", Condition=condition)),
+    )
+    with behind_agent(narrow) as (agent, kms, proxies):
+        blob = kms.encrypt(KeyId="alias/tenants", Plaintext=PLAIN)["CiphertextBlob"]
+        equal(encrypt(kms, key, tenant="closed"), "AccessDeniedException")
+        equal(outcome(kms.decrypt, CiphertextBlob=blob, EncryptionContext={"a": "b"}), "InvalidCiphertextException")
+        proxies[US].fault = THROTTLED
+        equal([encrypt(kms, key, tenant=name) for name in ("closed", "new")], ["ThrottlingException", "ok"])
+        equal(outcome(kms.decrypt, CiphertextBlob=blob), "ok")
+
+        # Home throttles every call of the program, so only the agent's checks see these changes.
+        for change, expected in (
+            (company.admin[US].disable_key, (1, "ThrottlingException")),
+            (company.admin[US].enable_key, (0, "ok")),
+        ):
+            change(KeyId=key)
+            equal((agent.status()[0], outcome(kms.decrypt, CiphertextBlob=blob)), expected)
+
+
+@claim
+def a_key_that_home_refuses_under_an_alias_stays_there_under_every_name():
+    new = company.key(EU, alias="alias/new")
+    former = company.key(EU, alias="alias/moved")
+    present = company.key(EU)
+    with behind_agent(narrow) as (_, kms, proxies):
+        equal(encrypt(kms, "alias/moved"), "ok")
+        for key in (new, present):
+            company.admin[US].disable_key(KeyId=key)
+        company.admin[US].update_alias(AliasName="alias/moved", TargetKeyId=present)
+        equal({encrypt(kms, "alias/new"), encrypt(kms, "alias/moved")}, {"DisabledException"})
+
+        proxies[US].fault = THROTTLED
+        equal([encrypt(kms, key) for key in (new, present, former)], ["ThrottlingException"] * 2 + ["ok"])
+
+
+@claim
+def a_new_alias_fails_over_only_to_a_key_that_home_holds():
+    company.key(alias="alias/apart")
+    company.admin[EU].create_alias(AliasName="alias/apart", TargetKeyId=create(company.admin[EU], MultiRegion=True))
+    for credentials, reports_keys, expected in (
+        (narrow, True, "ok"),
+        (cluster.credentials(), False, "ok"),
+        (narrow, False, "ThrottlingException"),
+    ):
+        with about(f"reports_keys={reports_keys}"), behind_agent(credentials) as (agent, kms, proxies):
+            proxies[US].fault = THROTTLED
+            for proxy in proxies.values():
+                proxy.reports_keys = reports_keys
+            equal([encrypt(kms, "alias/app"), encrypt(kms, "alias/apart")], [expected, "ThrottlingException"])
+            equal("kms:DescribeKey" in str(agent.status()), expected != "ok")
+
+
+@claim
+def status_log_and_metric_name_each_use_that_would_stop():
+    at_home, far, alone_key, other = (
+        company.key(EU, AP),
+        company.key(AP),
+        company.key(),
+        company.key(EU, alias="alias/other"),
+    )
+    single = create(company.admin[US])
+    company.admin[EU].update_alias(AliasName="alias/other", TargetKeyId=app)
+    for key, regions in (
+        (app, HOSTS),
+        (far, (US, AP)),
+        (at_home, (US,)),
+        (alone_key, (US,)),
+        (single, (US,)),
+        (other, (US, EU)),
+    ):
+        company.grant(key, "user/grantee", *regions)
+    expected = {
+        "alias/app": [EU, AP],
+        far: [AP],
+        at_home: f"{EU} refuses the call with AccessDeniedException.",
+        alone_key: f"{alone_key} has no replica outside {US}.",
+        single: f"{single} has no replica outside {US}. This is a single-Region key.",
+        "alias/other": f"alias/other does not name the key's replica in {EU}.",
+    }
+
+    def denials():
+        with urllib.request.urlopen(f"http://{HOSTS[EU]}:{OPERATIONS_PORT}/metrics") as page:
+            return [line for line in page if b"AccessDenied" in line]
+
+    with behind_agent(grantee) as (agent, kms, proxies):
+        before = denials()
+        equal(agent.status(), (1, []))
+        equal({encrypt(kms, key) for key in expected}, {"ok"})
+        eventually("four warnings", lambda: len(agent.lines("a use cannot fail over")) == 4)
+        code, uses = agent.status()
+        equal((code, {use["key"]: use["cause"] or use["regions"] for use in uses}), (1, expected))
+        equal({use["caller"] for use in uses}, {"user/grantee"})
+        equal([agent.metric("uses"), agent.metric("uses_without_failover")], [6, 4])
+
+        with about("the checks"):
+            equal(denials(), before, "what the alert on denials counts")
+            records = json.loads(
+                cluster.run(
+                    "audit", "search", f"--region={EU}", f"--key={at_home}", "--operation=Encrypt", "--output=json"
+                )
+            )
+            equal(
+                {(it["additionalEventData"]["failoverCheck"], it["requestParameters"]["dryRun"]) for it in records},
+                {(US, True)},
+            )
+        with about("a Region without the key gets no plaintext"):
+            proxies[US].fault = THROTTLED
+            equal([encrypt(kms, far), encrypt(kms, alone_key)], ["ok", "ThrottlingException"])
+            equal([body for body in proxies[EU].bodies if base64.b64encode(PLAIN) in body], [])
+            equal(
+                len(
+                    json.loads(
+                        cluster.run("audit", "search", f"--region={AP}", f"--key={far}", "--failover", "--output=json")
+                    )
+                ),
+                1,
+            )
+
+        company.grant(at_home, "user/grantee", EU)
+        equal([use["regions"] for use in agent.status()[1] if use["key"] == at_home], [[EU]])
+
+
+@claim
+def the_header_of_a_check_hides_no_real_call():
+    kms = company.client(narrow, EU)
+    kms.meta.events.register(
+        "before-sign", lambda request, **_: request.headers.add_header("x-meridian-failover-check", US)
+    )
+    request_id = kms.encrypt(KeyId=app, Plaintext=PLAIN)["ResponseMetadata"]["RequestId"]
+    (record,) = json.loads(
+        cluster.run("audit", "search", f"--region={EU}", f"--request-id={request_id}", "--output=json")
+    )
+    holds("failoverCheck" not in record["additionalEventData"], f"{record}")
+
+
+@claim
+def every_kind_of_call_is_checked_and_signed_for_the_host_of_its_endpoint():
+    signed = {
+        "KeyId": company.key(EU, KeySpec="ECC_NIST_P256", KeyUsage="SIGN_VERIFY"),
+        "SigningAlgorithm": "ECDSA_SHA_256",
+        "Message": bytes(range(32)),
+        "MessageType": "DIGEST",
+    }
+    mac = {
+        "KeyId": company.key(EU, KeySpec="HMAC_256", KeyUsage="GENERATE_VERIFY_MAC"),
+        "MacAlgorithm": "HMAC_SHA_256",
+        "Message": PLAIN,
+    }
+    with behind_agent(cluster.credentials()) as (agent, kms, proxies):
+        kms.verify(**signed, Signature=kms.sign(**signed)["Signature"])
+        kms.verify_mac(**mac, Mac=kms.generate_mac(**mac)["Mac"])
+        kms.get_public_key(KeyId=signed["KeyId"])
+        kms.describe_key(KeyId="alias/app")
+        kms.generate_random(NumberOfBytes=8)
+        kms.generate_data_key_pair(KeyId=app, KeyPairSpec="ECC_NIST_P256")
+        blob = kms.generate_data_key(KeyId="alias/app", KeySpec="AES_256")["CiphertextBlob"]
+        kms.decrypt(CiphertextBlob=kms.re_encrypt(CiphertextBlob=blob, DestinationKeyId="alias/app")["CiphertextBlob"])
+        kms.create_key()
+        agent.client("cloudtrail").lookup_events(MaxResults=1)
+
+        code, uses = agent.status()
+        equal((code, len(uses)), (0, 11), f"{uses}")
+        equal(proxies[US].hosts, {f"127.0.0.1:{proxies[US].server_port}"})
+        equal(urllib.request.urlopen(urllib.request.Request(f"{agent.url}/readyz", method="HEAD")).status, 200)
+
+
+@claim
+def renewed_credentials_of_a_file_or_a_process_fail_over_at_once():
+    def issue(credentials):
+        return company.write(
+            "issued", json.dumps({"Version": 1, "AccessKeyId": credentials[0], "SecretAccessKey": credentials[1]})
+        )
+
+    def save(credentials):
+        company.write("credentials", profile("file", credentials), "utf-16")
+
+    save(narrow)
+    company.write("config", f"[profile process]\ncredential_process = cat '{issue(narrow)}'\n")
+    files = {
+        "HOME": cluster.work.name,
+        "AWS_CONFIG_FILE": "${HOME}/config",
+        "AWS_SHARED_CREDENTIALS_FILE": "~/credentials",
+    }
+    for name, renew in (("file", save), ("process", issue)):
+        with about(name), behind_agent(narrow, AWS_DEFAULT_PROFILE=name, **files) as (agent, kms, proxies):
+            proxies[US].fault = THROTTLED
+            equal(encrypt(kms, app), "ok")
+            renew(renewed := company.assume(worker))
+            equal([encrypt(company.client(renewed, url=agent.url), app), encrypt(kms, app)], ["ok", "ok"])
+            holds(renewed[1] not in agent.log_file.read_text(), "the log has no secret")
+
+
+@claim
+def a_session_from_before_a_restart_is_reported_at_its_first_call():
+    with behind_agent(cluster.credentials()) as (agent, _, _):
+        issued = credentials_of(agent.client("sts").assume_role(RoleArn=IAM + "role/worker", RoleSessionName="one"))
+        equal([encrypt(company.client(issued, url=agent.url), app), agent.status()[0]], ["ok", 0])
+    with behind_agent(cluster.credentials()) as (agent, _, _):
+        equal([encrypt(company.client(issued, url=agent.url), app), agent.metric("uses_without_failover")], ["ok", 1])
+        (warning,) = eventually("a warning", lambda: agent.lines("a use cannot fail over"))
+        holds("before the agent started" in warning["cause"], f"{warning}")
+
+
+@claim
+def a_session_policy_or_a_trust_policy_that_names_home_is_found():
+    at_home = {
+        "Principal": {"AWS": IAM + "root"},
+        "Action": "sts:AssumeRole",
+        "Condition": {"StringEquals": {"aws:RequestedRegion": US}},
+    }
+    local = company.role("local", trust=at_home)
+    with behind_agent(cluster.credentials()) as (agent, _, _):
+        assume = agent.client("sts").assume_role
+        assume(RoleArn=local, RoleSessionName="one")
+        for terms in ({"Policy": document(allow(Resource=arn(US, "*")))}, {}):
+            issued = credentials_of(assume(RoleArn=worker, RoleSessionName="checked", **terms))
+            equal(encrypt(company.client(issued, url=agent.url), app), "ok")
+        equal(
+            {use["key"]: use["regions"] for use in agent.status()[1]},
+            {"role/local": [], "role/worker": [EU, AP], app: []},
+        )
+
+    sessions = cluster.run(
+        "audit", "search", f"--region={EU}", "--operation=AssumeRole", "--outcome=success", "--output=json"
+    )
+    equal(json.loads(sessions), [], "a check begins no session")
+
+
+@claim
+def a_ciphertext_that_home_denies_under_a_new_alias_stays_there_under_any_name():
+    key = company.key(EU, alias="alias/revoked")
+    company.grant(key, "user/grantee", EU)
+    blob = company.admin[US].encrypt(KeyId=key, Plaintext=PLAIN)["CiphertextBlob"]
+    with behind_agent(grantee) as (_, kms, proxies):
+        equal(outcome(kms.decrypt, CiphertextBlob=blob, KeyId="alias/revoked"), "AccessDeniedException")
+        proxies[US].fault = THROTTLED
+        equal(outcome(kms.decrypt, CiphertextBlob=blob), "ThrottlingException")
+
+
+@claim
+def a_program_avoids_the_proxy_and_has_the_agent_until_it_ends():
+    program = (
+        "import boto3, signal, sys; kms = boto3.client('kms');"
+        "signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]);"
+        "print(flush=True); signal.sigwait([signal.SIGTERM]);"
+        "kms.encrypt(KeyId='alias/app', Plaintext=b'x'); sys.exit(7)"
+    )
+    proxy = Proxy(cluster, US)
+    settings = clean_environment(AWS_CONFIG_FILE=str(cluster.directory / "aws.config"), no_proxy="internal.example")
+    settings["http_proxy"] = f"http://127.0.0.1:{proxy.server_port}"
+    command = [cluster.binary, "agent", "--", sys.executable, "-c", program]
+    with subprocess.Popen(command, env=settings, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as agent:
+        agent.stdout.readline()
+        agent.terminate()
+        equal((agent.wait(COMMAND_SECONDS), proxy.bodies), (7, []))
+
+
+@claim
+def an_alias_that_has_moved_in_every_region_fails_over():
+    moved = company.key(EU, AP)
+    with Agent(cluster, "--patience=10s") as agent:
+        equal([encrypt(agent.client(), "alias/app"), agent.status()[0]], ["ok", 0])
+        for kms in company.admin.values():
+            kms.update_alias(AliasName="alias/app", TargetKeyId=moved)
+        cluster.stop(US, signal.SIGKILL)
+        holds(agent.client().encrypt(KeyId="alias/app", Plaintext=PLAIN)["KeyId"].endswith(moved), "the new key")
+
+
+if __name__ == "__main__":
+    alone("acceptance.agent_checks")
+    with Installed(str(Path(sys.argv[1]).absolute()), HOSTS) as cluster:
+        cluster.start(*HOSTS)
+        company = Company(cluster)
+        worker = company.role("worker", allow("kms:Encrypt"))
+        grantee, narrow = company.user("grantee"), company.user("narrow", allow(["kms:Encrypt", "kms:Decrypt"]))
+        app = company.key(EU, AP, alias="alias/app")
+        sys.exit(run(f"the agent's checks, {sys.argv[1]}"))

@@ -1,0 +1,80 @@
+"""Runs the pages that are written for a development cluster: `python -m acceptance.runbooks MERIDIAN`.
+
+Each page gets a new cluster, because most of them begin with a failure.
+"""
+
+import os
+import sys
+from pathlib import Path
+
+from harness.alone import alone
+from harness.checks import claim, equal, run
+from harness.cluster import Cluster
+from harness.page import follow
+from harness.regions import client
+
+ROOT = Path(__file__).resolve().parents[2]
+RUNBOOKS = ("members.md", "outages.md", "drills.md", "backups.md", "lost-disk.md")
+# The default of the commands on the pages.
+PORT = 8700
+# Far more than the commands of a page need, also on a busy machine.
+PAGE_SECONDS = 300
+# A script can kill the primary Region before the replica is ready. A reader takes longer, so the README does not wait.
+AWAIT_REPLICA = """
+meridian() {
+  if [ "$1 $2" = "chaos kill" ]; then
+    until command meridian keys describe "$KEY" | grep -q 'eu-west-1.*READY'; do sleep 0.2; done
+  fi
+  command meridian "$@"
+}
+"""
+
+
+def follow_on_new_cluster(page: Path, section: str | None = None, prelude: str = "") -> Cluster:
+    """Follows a page. Returns the stopped cluster, whose data stays as long as that object."""
+    print(f"   {page.name}", flush=True)
+    with Cluster(BINARY, base=PORT) as cluster:
+        tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
+        work = cluster.work.name
+        Path(work, "prelude.sh").write_text(prelude)
+        environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work, "BASH_ENV": "prelude.sh"}
+        follow(page, work, environment, PAGE_SECONDS, section, talkative=True)
+    return cluster
+
+
+@claim
+def the_tour_of_the_readme_prints_what_it_shows() -> None:
+    follow_on_new_cluster(ROOT / "README.md", "Tour", AWAIT_REPLICA)
+
+
+@claim
+def accounts_are_separate_until_a_key_is_shared() -> None:
+    follow_on_new_cluster(ROOT / "docs/accounts.md")
+
+
+@claim
+def grpcurl_and_python_fail_a_key_over_and_back() -> None:
+    follow_on_new_cluster(ROOT / "docs/failover.md", "Fail over by RPC", f"PROTO='{ROOT}/proto'{AWAIT_REPLICA}")
+
+
+@claim
+def no_command_of_a_runbook_fails() -> None:
+    for name in RUNBOOKS:
+        follow_on_new_cluster(ROOT / "docs" / name)
+
+
+@claim
+def a_compromised_key_works_again_after_its_runbook_and_a_restart_of_every_node() -> None:
+    stopped = follow_on_new_cluster(ROOT / "docs/compromised-key.md")
+    with Cluster(BINARY, base=PORT, data=f"{stopped.work.name}/data") as cluster:
+        home = client(cluster.endpoint, "us-east-1")
+        (key,) = home.list_keys()["Keys"]
+        blob = home.encrypt(KeyId=key["KeyId"], Plaintext=b"card")["CiphertextBlob"]
+        equal(client(cluster.endpoint, "eu-west-1").decrypt(CiphertextBlob=blob)["Plaintext"], b"card")
+        equal(home.list_grants(KeyId=key["KeyId"])["Grants"], [])
+
+
+if __name__ == "__main__":
+    alone("acceptance.runbooks")
+    BINARY = sys.argv[1]
+    sys.exit(run(f"the runbooks, {BINARY}"))

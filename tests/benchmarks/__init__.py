@@ -1,0 +1,1 @@
+"""Measurements of a release build. `docs/performance.md` has the results."""

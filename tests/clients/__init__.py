@@ -1,0 +1,1 @@
+"""Real clients and libraries against the KMS API, and its conformance with AWS's model."""

@@ -1,1 +1,0 @@
-"""Shared code of the client tests: checks, clients of the Regions, recordings, clusters."""

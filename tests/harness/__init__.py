@@ -1,0 +1,1 @@
+"""Shared code of the Python suites: checks, clients of the Regions, recordings, clusters."""

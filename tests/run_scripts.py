@@ -1,0 +1,130 @@
+"""Runs the scripts of `clients` and `acceptance`: `python -m run_scripts MERIDIAN [SCRIPT...]`.
+
+One script runs on each core. Those that share a development cluster run in turn. No script begins after one has
+failed. `MERIDIAN_RECORDINGS` is the directory for recording all answers.
+"""
+
+import os
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from harness.cluster import Cluster
+from harness.regions import PRINCIPALS
+
+# Scripts that depend on timeouts of a second or two. They run last, with the machine to themselves.
+TIMED = {"acceptance.agent", "acceptance.applications", "acceptance.scenarios"}
+PRINTING = threading.Lock()
+
+# Each script with its arguments. ENDPOINT and MERIDIAN are replaced.
+SCRIPTS = {
+    "clients.conformance": ["board", "ENDPOINT"],
+    "clients.boto3_walk": ["ENDPOINT"],
+    "clients.every_operation": ["ENDPOINT"],
+    "clients.independent_verification": ["ENDPOINT"],
+    "clients.aws_cli_walk": ["ENDPOINT"],
+    "acceptance.cloudtrail": ["ENDPOINT"],
+    "acceptance.cloudwatch": ["ENDPOINT"],
+    "acceptance.tagging": ["ENDPOINT"],
+    "clients.encryption_sdk": ["ENDPOINT"],
+    "clients.s3_encryption_client": ["ENDPOINT"],
+    "clients.dynamodb_encryption_client": ["ENDPOINT"],
+    "clients.mongodb_encryption": ["ENDPOINT"],
+    # Scripts that run their own clusters, with days that last a second.
+    "acceptance.limits": ["MERIDIAN"],
+    # Runs its own cluster, with its own principals.
+    "acceptance.access_examples": ["MERIDIAN"],
+    "acceptance.assumed_role": ["MERIDIAN"],
+    "acceptance.iam": ["MERIDIAN"],
+    "acceptance.iam_access": ["MERIDIAN"],
+    "acceptance.web_identity": ["MERIDIAN"],
+    "acceptance.key_spec_matrix": ["MERIDIAN"],
+    # Runs a cluster that trusts the root of simulated enclaves.
+    "acceptance.attested_calls": ["MERIDIAN"],
+    # Runs the commands of docs/s3.md with SeaweedFS and rclone.
+    "clients.encrypted_buckets": ["MERIDIAN"],
+    # Runs the README's tour, docs/accounts.md and the runbooks, each with a cluster of its own.
+    "acceptance.runbooks": ["MERIDIAN"],
+    # Checks the dashboard and alert rules in deploy/ with promtool.
+    "acceptance.operations_files": ["MERIDIAN"],
+    # Evaluates the alert rules on the metrics of a cluster with faults.
+    "acceptance.alerts": ["MERIDIAN"],
+    # Runs the examples of docs/proxies.md with HAProxy and nginx.
+    "acceptance.proxies": ["MERIDIAN"],
+    # Runs docs/tour.md against one endpoint of an installed cluster.
+    "acceptance.tour": ["MERIDIAN"],
+    # Runs the failover recipes of docs/applications.md against an installed cluster with a frozen Region.
+    "acceptance.applications": ["MERIDIAN"],
+    # Runs docs/chaos.md, and programs against the built-in scenarios.
+    "acceptance.scenarios": ["MERIDIAN"],
+    # Runs unchanged clients behind `meridian agent`, against an installed cluster that loses a Region.
+    "acceptance.agent": ["MERIDIAN"],
+    # The agent's rules, checks and credentials, for programs with narrow permissions.
+    "acceptance.agent_checks": ["MERIDIAN"],
+    # Compares `meridian readiness` with real calls: for each cause, for different files, and for drawn policies.
+    "acceptance.readiness": ["MERIDIAN"],
+    "acceptance.readiness_trust": ["MERIDIAN"],
+    "acceptance.readiness_seeds": ["MERIDIAN"],
+    "acceptance.readiness_summaries": ["MERIDIAN"],
+    # Compares, copies and replicates the properties of keys.
+    "acceptance.key_sets": ["MERIDIAN"],
+    # Disables a key while Regions are dead, frozen or restored.
+    "acceptance.disable_everywhere": ["MERIDIAN"],
+    # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
+    "acceptance.xks": ["MERIDIAN"],
+    # Runs the recipes of docs/migration.md with two installed clusters and SoftHSM.
+    "acceptance.migration": ["MERIDIAN"],
+    # Compares docs/principals.md with what a node accepts.
+    "acceptance.principals_file": ["MERIDIAN"],
+}
+
+
+def arguments(script, cluster):
+    known = {"ENDPOINT": cluster.endpoint, "MERIDIAN": cluster.binary}
+    given = [known.get(argument, argument) for argument in SCRIPTS[script]]
+    if script == "clients.conformance":
+        # The directory with the newest model, and the file for the results of the conformance requests.
+        given = ["--model", os.environ["MERIDIAN_MODEL"], *given] if "MERIDIAN_MODEL" in os.environ else given
+        recordings = os.environ.get("MERIDIAN_RECORDINGS")
+        given += ["--result", str(Path(recordings) / "board.json")] if recordings else []
+    return given
+
+
+def run_in_turn(scripts, cluster, failed):
+    """Runs scripts one after the other, until any script has failed. Prints each one's output when it has ended."""
+    for script in scripts:
+        if failed:
+            return
+        started, command = time.monotonic(), [sys.executable, "-m", script, *arguments(script, cluster)]
+        # A pipe would stay open as long as any process that the script has started.
+        with tempfile.TemporaryFile() as output:
+            code = subprocess.run(command, stdout=output, stderr=subprocess.STDOUT).returncode
+            output.seek(0)
+            text = output.read().decode(errors="replace")
+        with PRINTING:
+            print(f"\n-- {script}\n{text}-- {script}: {time.monotonic() - started:.0f} s", flush=True)
+        if code != 0:
+            failed.append(script)
+
+
+def main():
+    binary, *chosen = sys.argv[1:]
+    scripts, failed = chosen or list(SCRIPTS), []
+    shared = [script for script in scripts if "ENDPOINT" in SCRIPTS[script]]
+    own = [[script] for script in scripts if script not in shared and script not in TIMED]
+    with Cluster(binary, principals=PRINCIPALS) as cluster:
+        print(f"ready in {cluster.ready_milliseconds} ms", flush=True)
+        with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+            list(pool.map(lambda some: run_in_turn(some, cluster, failed), [shared, *own]))
+        run_in_turn([script for script in scripts if script in TIMED], cluster, failed)
+    if failed:
+        print(f"FAILED  {', '.join(failed)}")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
