@@ -1,0 +1,98 @@
+# shellcheck shell=bash
+# Steps that measure the release binary.
+
+# Compares a node's instructions per request with the committed counts. Takes 1 min.
+# Run it after a change of the path of a request. Needs an idle machine.
+step_instructions() {
+  command -v valgrind >/dev/null || { apt-get update -qq && apt-get install -y -qq valgrind; }
+  python_environment
+  step_release
+  python -m benchmarks.instructions "$TARGET/release/meridian" "$@"
+}
+
+# Writes tests/benchmarks/instructions.json, which the step instructions compares.
+step_counts() { step_instructions --write; }
+
+# Runs drills between network namespaces with the delays of continents.
+# Run it after a change of timeouts, the lease, or messages between Regions. Needs /dev/net/tun.
+step_distance() {
+  command -v ip >/dev/null || { apt-get update -qq && apt-get install -y -qq iproute2; }
+  python_environment
+  step_release
+  python -m benchmarks.distance "$TARGET/release/meridian"
+}
+
+# Operates a cluster with MERIDIAN_KEYS (100000) multi-Region keys. Takes about 50 min.
+# Run it after a change of the store, snapshots, or work for every key.
+step_size() {
+  python_environment
+  step_release
+  python -m benchmarks.real_size "$TARGET/release/meridian" "${MERIDIAN_KEYS:-100000}"
+}
+
+# Sends mixed traffic to small volumes for MERIDIAN_SOAK_MINUTES (30), with a mirror and a failover.
+# Takes 40 min.
+# Run it after a change of how the audit log or its mirror is stored, or of anything that a node keeps
+# for each request.
+step_soak() {
+  command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
+  python_environment
+  step_release
+  python -m soak "$TARGET/release/meridian"
+}
+
+# Measures the external key store at AWS's quota of requests. Takes 1 min.
+# Run it after a change of the path of its calls.
+step_xks() {
+  command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
+  python_environment
+  step_release
+  python -m benchmarks.xks_load "$TARGET/release/meridian"
+}
+
+# Floods a surviving Region, and measures another account's calls and a failover. Takes 1.5 min.
+# Run it after a change of the path of a request, turns, worker threads or runtimes.
+step_floods() {
+  python_environment
+  step_release
+  python -m benchmarks.floods "$TARGET/release/meridian"
+}
+
+# Measures the agent beside direct calls, and runs every chaos scenario behind it. Takes 3 min.
+# Run it after a change of the path of a call through the agent, or of its choice of a Region.
+step_agent() {
+  python_environment
+  step_release
+  python -m benchmarks.agent_cost "$TARGET/release/meridian"
+  python -m acceptance.scenarios "$TARGET/release/meridian" --agent
+}
+
+# Measures the forecast and `keys diff`, and compares 30 further seeds with real calls. Takes 25 min.
+# Run it after a change of access decisions, audit records of calls, or the forecast.
+step_readiness() {
+  command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
+  python_environment
+  step_release
+  python -m benchmarks.readiness_cost "$TARGET/release/meridian"
+  python -m benchmarks.key_diff_cost "$TARGET/release/meridian"
+  python -m acceptance.readiness_seeds "$TARGET/release/meridian" {4..33}
+}
+
+# Measures multi-Region keys beside puts in Debian's etcd, for docs/performance.md. Takes 2 min.
+# Run it after a change of how keys are created, rotated, moved or stored.
+step_etcd() {
+  debian_tool etcd-server
+  python_environment
+  step_release
+  python -m benchmarks.beside_etcd "$TARGET/release/meridian" "$WORK/etcd-server/usr/bin/etcd"
+}
+
+# Measures a node beside Vault, for docs/performance.md.
+# Run it after a change of the path of a request. Needs Vault on the PATH.
+step_vault() {
+  command -v vault >/dev/null || { echo "vault is not on the PATH: see docs/performance.md"; return 1; }
+  command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
+  python_environment
+  step_release
+  python -m benchmarks.beside_vault "$TARGET/release/meridian"
+}

@@ -1,0 +1,73 @@
+# shellcheck shell=bash
+# Steps that put clusters through faults, disasters and upgrades.
+
+# Runs the power cuts and the shorter tests of the step chaos, with fewer rounds.
+# Run it after a change of Raft, the store, backups or the audit log. Needs FUSE.
+step_faults() {
+  MERIDIAN_ROUNDS=30 fault_suite power_cut --skip the_cleaner
+  MERIDIAN_ROUNDS=10 fault_suite power_cut the_cleaner
+  MERIDIAN_ROUNDS=20 fault_suite chaos durability::
+  MERIDIAN_ROUNDS=12 fault_suite chaos partitions::
+  fault_suite chaos backup_folder:: outage::
+}
+
+# Runs all fault tests with all their rounds. Takes 10 min.
+# Run it after a change of Raft, the members of a cluster, the authority or the root key. Needs FUSE.
+step_chaos() {
+  fault_suite power_cut
+  fault_suite chaos
+}
+
+# Runs the tests of a suite that have one of the further arguments in their name, or all.
+fault_suite() {
+  if ! type fusermount3 faketime softhsm2-util pkcs11-tool >/dev/null 2>&1; then
+    apt-get update -qq && apt-get install -y -qq --no-install-recommends fuse3 faketime softhsm2 opensc
+  fi
+  step_release
+  # The suites are built as in the step slow; only the product has to be a release build.
+  MERIDIAN_TEST_BINARY=$(realpath "$TARGET/release/meridian") \
+    cargo test --workspace --features slow --test "$1" -- --nocapture --test-threads=1 "${@:2}"
+}
+
+# Runs three short seeds of the step disasters: with `backup.self_restore`, without it, and with a
+# control log that goes back.
+# Run it after a change of Raft, the store, backups or the audit log.
+step_restores() {
+  MERIDIAN_DISASTERS="--seeds 1-2 --disasters 2 --only lost_disk --only lost_machine --only older_copy --only older_machine" \
+    step_disasters
+  python -m disasters "$TARGET/release/meridian" --seeds 5 --disasters 1 --only restored_cluster
+}
+
+# Runs random disasters on real clusters. Takes 1 to 2 min for each seed. MERIDIAN_DISASTERS has the
+# options (tests/README.md).
+# Run it after a change of backups, restores, or the members of a cluster.
+step_disasters() {
+  local options
+  read -ra options <<<"${MERIDIAN_DISASTERS:-}"
+  python_environment
+  python -m unittest disasters.test_ledger
+  step_release
+  python -m disasters "$TARGET/release/meridian" "${options[@]}"
+}
+
+# Replaces the nodes of clusters of released versions under load. Takes 3 min for each version, and 10
+# min for its first build.
+# Run it after a change of a stored format, or of a message between Regions. Needs the repository's
+# history.
+step_upgrades() {
+  step_release
+  MERIDIAN_TEST_BINARY=$(realpath "$TARGET/release/meridian") \
+    cargo test --workspace --features slow --test upgrades -- --nocapture --test-threads=1
+}
+
+# Kills machines under Pacemaker, freezes volumes, and runs a shipper. Takes 35 min.
+# Run it after a change of the disk watch, deploy/standby or the audit mirror. Needs root and Docker.
+step_standby() {
+  type pacemakerd modprobe fuser rsyslogd faketime dbus-daemon zstdcat >/dev/null 2>&1 || { apt-get update -qq && apt-get install -y -qq \
+    --no-install-recommends pacemaker corosync pacemaker-cli-utils resource-agents kmod psmisc systemd dbus rsyslog faketime zstd; }
+  type softhsm2-util pkcs11-tool >/dev/null 2>&1 ||
+    { apt-get update -qq && apt-get install -y -qq --no-install-recommends softhsm2 opensc; }
+  python_environment
+  step_release
+  python -m standby "$TARGET/release/meridian"
+}

@@ -1,0 +1,21 @@
+# shellcheck shell=bash
+# Steps that build and test what is shipped.
+
+# Builds the release binary, which the benchmarks and most other steps on request use.
+step_release() { cargo build --release; }
+
+# Builds what deploy/ describes from the last commit, and uses it. Takes 15 min.
+# Run it after a change of deploy/, or of a `bash` block of the pages on installation, operations and
+# security. Needs root, Docker and micromamba.
+step_packages() {
+  python_environment
+  MERIDIAN_PACKAGES_WORK=$WORK/packages python -m packages
+}
+
+# Uses the files that deploy/release has written to MERIDIAN_RELEASE. Takes 1 min.
+# Run it after a change of deploy/release. Needs root and Docker.
+step_artefacts() {
+  command -v ip >/dev/null || { apt-get update -qq && apt-get install -y -qq iproute2; }
+  python_environment
+  MERIDIAN_RELEASE=${MERIDIAN_RELEASE:?must name the directory of the files} python -m packages.release
+}

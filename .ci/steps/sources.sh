@@ -1,0 +1,79 @@
+# shellcheck shell=bash
+# Steps that check the sources, the libraries and the pages without running the program.
+
+# The first version for which conda-forge has the standard library of macOS on arm64.
+readonly MACOS_RUST=1.96.0
+
+# Checks the format of the Rust code.
+# Run it before a commit.
+step_format() {
+  cargo fmt --all --check
+  rustfmt --check --edition 2024 tests/fuzz/fuzz_targets/*.rs
+}
+
+# Runs Clippy, shellcheck, ruff and mypy, and builds the crates' documentation.
+# Run it before a commit.
+step_lint() {
+  command -v shellcheck >/dev/null || { apt-get update -qq && apt-get install -y -qq shellcheck; }
+  shellcheck .ci/{run,portable} .ci/*.sh .ci/steps/*.sh examples/container/app.sh deploy/{libraries,release,wheel} \
+    deploy/debian/{build,postinst,prerm,postrm} deploy/compose/{env,meridian,mirror-setup,operator,setup}
+  lint_rust
+  python_environment
+  "$WORK/venv/bin/ruff" check --no-cache examples tests/*.py tests/{acceptance,benchmarks,clients,harness} tests/disasters tests/packages tests/soak tests/standby tests/tools
+  "$WORK/venv/bin/ruff" format --no-cache --check examples tests/*.py tests/{acceptance,benchmarks,clients,harness} tests/disasters tests/packages tests/soak tests/standby tests/tools
+  "$WORK/venv/bin/ruff" check --no-cache deploy
+  "$WORK/venv/bin/ruff" format --no-cache --check deploy
+  # boto3 has no type information.
+  "$WORK/venv/bin/mypy" --strict --disable-error-code import-untyped --cache-dir "$WORK/mypy" deploy examples
+}
+
+lint_rust() {
+  cargo clippy --workspace --all-targets --all-features -- -D warnings
+  RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps
+}
+
+# Checks the libraries' licences, sources, bans and advisories.
+# Run it after a change of Cargo.lock.
+step_dependencies() {
+  python_environment
+  "$WORK/venv/bin/cargo-deny" --all-features check bans licenses sources
+  step_advisories
+  python -m packages.advisories
+}
+
+# Checks the libraries against RustSec's database. The step dependencies includes this.
+# The database is a Git repository. Only a machine outside GitHub may be without access to it.
+step_advisories() {
+  python_environment
+  if timeout 120 "$WORK/venv/bin/cargo-deny" fetch db >"$WORK/advisories.log" 2>&1; then
+    cargo fetch --locked --quiet
+    "$WORK/venv/bin/cargo-deny" --all-features --offline check advisories
+  else
+    echo "advisories NOT checked: the RustSec database cannot be fetched here ($(head -c 200 "$WORK/advisories.log"))"
+    [ -z "${GITHUB_ACTIONS:-}" ]
+  fi
+}
+
+# Builds the manual as a site, follows its links, and checks the workflow.
+# Run it after a change of a page or the workflow. Needs micromamba.
+step_manual() {
+  python_environment
+  MERIDIAN_PACKAGES_WORK=$WORK/packages python -m packages.manual
+}
+
+# Checks that the program compiles for macOS on arm64. Takes 8 min the first time.
+# Run it after a change of a system call or a dependency. Needs micromamba.
+step_macos() {
+  local tools
+  tools=$(realpath -m "$WORK/macos")
+  if [ ! -x "$tools/zig/bin/cargo-zigbuild" ]; then
+    rm -rf "$tools"
+    micromamba create --yes --quiet --prefix "$tools/rust" --channel conda-forge \
+      "rust=$MACOS_RUST" "rust-std-aarch64-apple-darwin=$MACOS_RUST"
+    python3 -m venv "$tools/zig"
+    "$tools/zig/bin/pip" install --quiet --disable-pip-version-check ziglang==0.17.1 cargo-zigbuild==0.24.1
+  fi
+  # Zig compiles the libraries' C code, because it has the headers of macOS. Nothing is linked or run.
+  PATH=$tools/rust/bin:$tools/zig/bin:$PATH CARGO_TARGET_DIR=$tools/target \
+    cargo-zigbuild check --locked --target aarch64-apple-darwin
+}
