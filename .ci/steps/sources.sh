@@ -11,6 +11,11 @@ step_format() {
   rustfmt --check --edition 2024 tests/fuzz/fuzz_targets/*.rs
 }
 
+# Checks that `cargo build` and `cargo test --workspace` share their libraries, and that no feature or
+# crate for tests reaches the binary. Compiles nothing.
+# Run it after a change of a Cargo.toml or of Cargo.lock.
+step_features() { python3 .ci/features.py; }
+
 # Runs Clippy, shellcheck, ruff and mypy, and builds the crates' documentation.
 # Run it before a commit.
 step_lint() {
@@ -19,12 +24,10 @@ step_lint() {
     deploy/debian/{build,postinst,prerm,postrm} deploy/compose/{env,meridian,mirror-setup,operator,setup}
   lint_rust
   python_environment
-  "$WORK/venv/bin/ruff" check --no-cache examples tests/*.py tests/{acceptance,benchmarks,clients,harness} tests/disasters tests/packages tests/soak tests/standby tests/tools
-  "$WORK/venv/bin/ruff" format --no-cache --check examples tests/*.py tests/{acceptance,benchmarks,clients,harness} tests/disasters tests/packages tests/soak tests/standby tests/tools
-  "$WORK/venv/bin/ruff" check --no-cache deploy
-  "$WORK/venv/bin/ruff" format --no-cache --check deploy
+  "$WORK/venv/bin/ruff" check --no-cache .ci deploy examples tests
+  "$WORK/venv/bin/ruff" format --no-cache --check .ci deploy examples tests
   # boto3 has no type information.
-  "$WORK/venv/bin/mypy" --strict --disable-error-code import-untyped --cache-dir "$WORK/mypy" deploy examples
+  "$WORK/venv/bin/mypy" --strict --disable-error-code import-untyped --cache-dir "$WORK/mypy" .ci/*.py deploy examples
 }
 
 lint_rust() {
