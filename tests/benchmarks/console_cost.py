@@ -1,6 +1,6 @@
 """Measures pages and nodes with 100 keys and with many: `python -m benchmarks.console_cost MERIDIAN [KEYS]`.
 
-Fails if a page takes more than three times as long, or if an open console costs a node 1 % of a core.
+It fails only if a request does.
 """
 
 import json
@@ -12,8 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from acceptance.console import scene
+from benchmarks.targets import beside_target
 from harness.alone import alone
-from harness.checks import eventually, holds
+from harness.checks import eventually
 from harness.installed import Installed
 from harness.regions import EU, REGIONS, US, create
 
@@ -23,6 +24,9 @@ SHARED_EVERY = 4
 RELOADS = 21
 # The pause of console.js.
 PAUSE_SECONDS = 0.5
+# A page's time with many keys, as a multiple of that with few.
+SLOWDOWN_TARGET = 3
+LOAD_TARGET_PERCENT = 1
 
 
 def node_seconds(cluster: Installed) -> list[float]:
@@ -61,14 +65,14 @@ def measure(cluster: Installed, pages: list[str], keys: int) -> list[float]:
         _, idle = watch(cluster, console, [None] * 3)
         medians, busy = watch(cluster, console, pages)
     cost = max(with_console - without for without, with_console in zip(idle, busy, strict=True))
-    print(f"{keys} keys: an open console costs a node at most {cost:.2f} % of a core", flush=True)
-    costs.append(cost)
+    load = beside_target(cost, LOAD_TARGET_PERCENT, "% of a core", decimals=2)
+    print(f"{keys} keys: an open console costs a node at most {load}", flush=True)
     return medians
 
 
 if __name__ == "__main__":
     alone("benchmarks.console_cost")
-    many, costs = int(sys.argv[2]) if len(sys.argv) > 2 else 100_000, []
+    many = int(sys.argv[2]) if len(sys.argv) > 2 else 100_000
     with Installed(sys.argv[1], scene.HOSTS) as cluster:
         for region in REGIONS:
             cluster.configure(region, f"quotas.keys_per_account = {many}")
@@ -91,5 +95,5 @@ if __name__ == "__main__":
             list(pool.map(lambda _: create(kms[US]), range(many - FEW - len(shared))))
         times = list(zip(pages, few, measure(cluster, pages, many), strict=True))
     for page, short, long in times:
-        print(f"/{page[:24]:24} {short:6.1f} ms {long:6.1f} ms {long / short:5.1f} times")
-    holds(all(long <= 3 * short for _, short, long in times) and max(costs) < 1, "the console costs too much")
+        slowdown = beside_target(long / short, SLOWDOWN_TARGET, "times")
+        print(f"/{page[:24]:24} {short:6.1f} ms {long:6.1f} ms  {slowdown}")

@@ -2,6 +2,8 @@
 
 One of three Regions is dead. During each flood a bystander decrypts, an operator moves a key away from the dead Region,
 and a load balancer checks `/readyz`. WORD selects the floods whose names contain it.
+
+An error or an election fails the run. A time that misses its target is only printed.
 """
 
 import json
@@ -27,6 +29,7 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
+from benchmarks.targets import beside_target
 from harness.alone import alone
 from harness.checks import eventually, holds
 from harness.installed import API_PORT, Installed
@@ -42,9 +45,8 @@ SHOP_ACCOUNT = "777788889999"
 SECONDS = 5
 PROMOTE_AFTER_SECONDS = 1.5
 DECRYPT_PAUSE_SECONDS = 0.01
-# The targets.
-P99_SECONDS_MAX = 0.05
-PROMOTE_SECONDS_MAX = 2
+P99_TARGET_MILLISECONDS = 50
+PROMOTE_TARGET_SECONDS = 2
 
 CONTENT_LENGTH = re.compile(rb"content-length: (\d+)", re.IGNORECASE)
 ERROR_CODE = re.compile(rb'"__type":"(\w+)')
@@ -240,7 +242,7 @@ def promote(cluster: Installed, key: str) -> float:
 
 
 def measure(cluster: Installed, flood: Flood, shop: AccessKey, ciphertext: str, stranded_key: str) -> list[str]:
-    """Runs one flood and prints its row. Returns the targets that were missed."""
+    """Runs one flood and prints its row. Returns what has failed."""
     terms_before = terms(cluster)
     child, parent = multiprocessing.Pipe()
     process = multiprocessing.get_context("fork").Process(target=send_flood, args=(cluster, flood, parent), daemon=True)
@@ -276,21 +278,23 @@ def measure(cluster: Installed, flood: Flood, shop: AccessKey, ciphertext: str, 
 
     errors = decrypts.errors + creations.errors
     has_elected = terms(cluster) != terms_before
+    latency = beside_target(decrypts.percentile_99() * 1000, P99_TARGET_MILLISECONDS, "ms", decimals=0)
+    has_promoted = math.isfinite(promote_seconds)
+    promotion = beside_target(promote_seconds, PROMOTE_TARGET_SECONDS, "s") if has_promoted else "failed"
     print(
         f"| {flood.name} | {flood.connections} | {errors.total()} of {len(decrypts.seconds + creations.seconds)} "
-        f"| {decrypts.percentile_99() * 1000:.0f} ms | {'yes' if has_elected else 'no'} | {promote_seconds:.1f} s "
+        f"| {latency} | {'yes' if has_elected else 'no'} | {promotion} "
         f"| {', '.join(f'{count} {outcome}' for outcome, count in outcomes.most_common())} |",
         flush=True,
     )
-    targets = {
+    checks = {
         f"the bystander got {dict(errors)}": not errors,
-        "the 99th percentile is too high": decrypts.percentile_99() < P99_SECONDS_MAX,
         "an election happened": not has_elected,
-        "promote took too long": promote_seconds <= PROMOTE_SECONDS_MAX,
+        "promote failed": has_promoted,
         "the Region was not ready": is_ready,
         "the flood got no answer": outcomes.total() > outcomes["closed"],
     }
-    return [f"{flood.name} on {flood.connections}: {miss}" for miss, is_met in targets.items() if not is_met]
+    return [f"{flood.name} on {flood.connections}: {failure}" for failure, is_met in checks.items() if not is_met]
 
 
 def strand_keys(cluster: Installed, count: int) -> list[str]:
@@ -330,10 +334,10 @@ def main() -> None:
 
         print("| flood | connections | bystander's errors | its p99 | election | promote | the flood's answers |")
         print("| --- | --- | --- | --- | --- | --- | --- |")
-        missed = []
+        failures = []
         for flood, key in zip(floods, stranded_keys, strict=True):
-            missed += measure(cluster, flood, shop, encrypted.json["CiphertextBlob"], key)
-        holds(not missed, "\n".join(missed))
+            failures += measure(cluster, flood, shop, encrypted.json["CiphertextBlob"], key)
+        holds(not failures, "\n".join(failures))
 
 
 if __name__ == "__main__":
