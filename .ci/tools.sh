@@ -22,6 +22,17 @@ python_environment() {
   echo "$wanted" >"$WORK/venv/ready"
 }
 
+# Fetches the tools of the step clients that are kept in the cache. This can run beside a compiler.
+client_tools() {
+  python_environment
+  debian_tool prometheus
+  debian_tool rclone
+  debian_tool haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1
+  debian_tool nginx libnginx-mod-stream
+  command -v grpcurl >/dev/null || [ -x "$WORK/grpcurl/bin/grpcurl" ] ||
+    micromamba create --yes --quiet --prefix "$(realpath -m "$WORK/grpcurl")" --channel conda-forge grpcurl=1.9.3
+}
+
 browser() {
   python_environment
   type /usr/bin/{chromium,chromedriver,eslint,tsc} >/dev/null 2>&1 && return
@@ -42,10 +53,12 @@ newest_model() {
 # Unpacks a Debian package whose program a test runs, and the further packages that it needs: promtool for the alert
 # rules, rclone, HAProxy, nginx and etcd. Nothing is installed, so that no service starts.
 debian_tool() {
-  [ -d "$WORK/$1/usr" ] && return
+  [ -f "$WORK/$1/ready" ] && return
+  rm -rf "${WORK:?}/$1"
   mkdir -p "$WORK/$1/package"
   apt-get update -qq
   (cd "$WORK/$1/package" && apt-get download -qq "$@")
   local package
   for package in "$WORK/$1/package"/*.deb; do dpkg -x "$package" "$WORK/$1"; done
+  touch "$WORK/$1/ready"
 }

@@ -5,24 +5,18 @@
 # Run it after a change of the AWS API, or of a page whose commands are tested. Needs micromamba or
 # grpcurl.
 step_clients() {
-  python_environment
+  client_tools
   newest_model
-  debian_tool prometheus
-  debian_tool rclone
-  debian_tool haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1
-  debian_tool nginx libnginx-mod-stream
   type ip curl jq openssl >/dev/null 2>&1 || { apt-get update -qq && apt-get install -y -qq iproute2 curl jq openssl; }
   type softhsm2-util pkcs11-tool >/dev/null 2>&1 ||
     { apt-get update -qq && apt-get install -y -qq --no-install-recommends softhsm2 opensc; }
-  command -v grpcurl >/dev/null || [ -x "$WORK/grpcurl/bin/grpcurl" ] ||
-    micromamba create --yes --quiet --prefix "$(realpath -m "$WORK/grpcurl")" --channel conda-forge grpcurl=1.9.3
   PATH=$PATH:$(realpath -m "$WORK/grpcurl/bin")
-  step_release
+  cargo build
   rm -rf "$WORK/recordings/clients"
   MERIDIAN_MODEL=$WORK/model MERIDIAN_RECORDINGS=$WORK/recordings/clients \
     MERIDIAN_PROMTOOL=$WORK/prometheus/usr/bin/promtool MERIDIAN_RCLONE=$WORK/rclone/usr/bin/rclone \
     MERIDIAN_HAPROXY=$(realpath "$WORK/haproxy") MERIDIAN_NGINX=$(realpath "$WORK/nginx") \
-    python -m run_scripts "$TARGET/release/meridian"
+    python -m run_scripts "$TARGET/debug/meridian"
 }
 
 # Compares the recorded answers with AWS's own API model, and the result with docs/conformance.md.
@@ -48,9 +42,9 @@ step_console() {
   NODE_PATH=/usr/share/nodejs /usr/bin/eslint --format unix --no-eslintrc \
     --config crates/kms-console/eslintrc.json "$script"
   /usr/bin/tsc --allowJs --checkJs --noEmit --strict --target es2020 --lib es2020,dom,dom.iterable "$script"
-  step_release
-  python -m acceptance.console "$TARGET/release/meridian"
-  python -m acceptance.console.demo "$TARGET/release/meridian"
+  cargo build
+  python -m acceptance.console "$TARGET/debug/meridian"
+  python -m acceptance.console.demo "$TARGET/debug/meridian"
 }
 
 # Writes the pictures of docs/console.md and of the chaos report.

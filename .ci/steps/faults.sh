@@ -4,38 +4,41 @@
 # Runs the power cuts and the shorter tests of the step chaos, with fewer rounds.
 # Run it after a change of Raft, the store, backups or the audit log. Needs FUSE.
 step_faults() {
-  MERIDIAN_ROUNDS=30 fault_suite power_cut --skip the_cleaner
-  MERIDIAN_ROUNDS=10 fault_suite power_cut the_cleaner
-  MERIDIAN_ROUNDS=20 fault_suite chaos durability::
-  MERIDIAN_ROUNDS=12 fault_suite chaos partitions::
-  fault_suite chaos backup_folder:: outage::
+  cargo build
+  MERIDIAN_ROUNDS=30 fault_suite debug power_cut --skip the_cleaner
+  MERIDIAN_ROUNDS=10 fault_suite debug power_cut the_cleaner
+  MERIDIAN_ROUNDS=20 fault_suite debug chaos durability::
+  MERIDIAN_ROUNDS=12 fault_suite debug chaos partitions::
+  fault_suite debug chaos backup_folder:: outage::
 }
 
 # Runs all fault tests with all their rounds. Takes 10 min.
 # Run it after a change of Raft, the members of a cluster, the authority or the root key. Needs FUSE.
 step_chaos() {
-  fault_suite power_cut
-  fault_suite chaos
+  step_release
+  fault_suite release power_cut
+  fault_suite release chaos
 }
 
-# Runs the tests of a suite that have one of the further arguments in their name, or all.
+# Runs a suite against the binary of a profile: fault_suite PROFILE SUITE [FILTER...]
 fault_suite() {
   if ! type fusermount3 faketime softhsm2-util pkcs11-tool >/dev/null 2>&1; then
     apt-get update -qq && apt-get install -y -qq --no-install-recommends fuse3 faketime softhsm2 opensc
   fi
-  step_release
-  # The suites are built as in the step slow; only the product has to be a release build.
-  MERIDIAN_TEST_BINARY=$(realpath "$TARGET/release/meridian") \
-    cargo test --workspace --features slow --test "$1" -- --nocapture --test-threads=1 "${@:2}"
+  MERIDIAN_TEST_BINARY=$(realpath "$TARGET/$1/meridian") \
+    cargo test --workspace --features slow --test "$2" -- --nocapture --test-threads=1 "${@:3}"
 }
 
 # Runs three short seeds of the step disasters: with `backup.self_restore`, without it, and with a
 # control log that goes back.
 # Run it after a change of Raft, the store, backups or the audit log.
 step_restores() {
-  MERIDIAN_DISASTERS="--seeds 1-2 --disasters 2 --only lost_disk --only lost_machine --only older_copy --only older_machine" \
-    step_disasters
-  python -m disasters "$TARGET/release/meridian" --seeds 5 --disasters 1 --only restored_cluster
+  python_environment
+  python -m unittest disasters.test_ledger
+  cargo build
+  python -m disasters "$TARGET/debug/meridian" --seeds 1-2 --disasters 2 \
+    --only lost_disk --only lost_machine --only older_copy --only older_machine
+  python -m disasters "$TARGET/debug/meridian" --seeds 5 --disasters 1 --only restored_cluster
 }
 
 # Runs random disasters on real clusters. Takes 1 to 2 min for each seed. MERIDIAN_DISASTERS has the

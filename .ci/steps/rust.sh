@@ -6,35 +6,54 @@ readonly CARGO_FUZZ=cargo-fuzz@0.13.2
 # Runs `cargo test --workspace`, the command of the README.
 # Run it after any change.
 step_test() {
-  rm -rf "$WORK/recordings/test"
-  MERIDIAN_RECORDINGS=$(realpath -m "$WORK/recordings/test") cargo test --workspace
+  if includes clients; then start_job tools client_tools; fi
+  cargo test --workspace --no-run
+  cargo build
+  await_job tools
+
+  if includes slow; then start_job build when_idle build_slow_tests; fi
+  recorded_tests test
+  await_job build
 }
 
-# Runs the other end-to-end tests, 1,000 seeds, and the explorations at their full depth.
+# Runs the other end-to-end tests, whole Raft clusters on a paused clock, 1,000 seeds, and the
+# explorations at their full depth.
 # Run it after a change of a node or a command.
 step_slow() {
-  rm -rf "$WORK/recordings/slow"
-  cargo test --workspace --features slow --test e2e --no-run
-  compile_ahead
-  MERIDIAN_RECORDINGS=$(realpath -m "$WORK/recordings/slow") cargo test --workspace --features slow --test e2e
-  MERIDIAN_SEEDS=1000 MERIDIAN_DEPTH=7 cargo test --workspace --test suite -- seeds:: explore::
-  wait
-  trap - EXIT
+  build_slow_tests
+  raft_tests
+
+  # The end-to-end tests mostly wait for their clusters, and the simulations do not depend on the clock.
+  start_job simulations when_idle simulations
+  start_job ahead when_idle compile_ahead
+  recorded_tests slow --features slow --test e2e
+  await_job simulations
+  await_job ahead
 }
 
-# Compiles for later steps while the tests wait for their clusters. The compiler gets only the processor time that no test
-# wants, so the tests keep their timing. Errors show in those steps, which run the same commands.
+# Runs `cargo test`, and records the answers for the step conformance: recorded_tests NAME ARGUMENT...
+recorded_tests() {
+  rm -rf "$WORK/recordings/$1"
+  # With a given binary no test calls `cargo build`, which would wait for a job's lock.
+  MERIDIAN_TEST_BINARY=$(realpath "$TARGET/debug/meridian") MERIDIAN_RECORDINGS=$(realpath -m "$WORK/recordings/$1") \
+    cargo test --workspace "${@:2}"
+}
+
+raft_tests() { cargo test --workspace --features kms-control/paused-clock --test raft "$@"; }
+
+simulations() { MERIDIAN_SEEDS=1000 MERIDIAN_DEPTH=7 cargo test --workspace --test suite -- seeds:: explore::; }
+
+build_slow_tests() {
+  cargo build
+  cargo test --workspace --test suite --no-run
+  cargo test --workspace --features slow --test e2e --no-run
+  raft_tests --no-run
+}
+
+# Compiles for later steps, which then find their work done.
 compile_ahead() {
-  # Job control gives the job a process group, so that a failed test ends all its compilers.
-  set -m
-  (
-    chrt --idle --pid 0 "$BASHPID"
-    if [[ " ${steps[*]} " =~ \ (release|clients|console|faults|restores)\  ]]; then step_release; fi
-    if [[ " ${steps[*]} " == *" lint "* ]]; then lint_rust; fi
-  ) </dev/null >"$WORK/ahead.log" 2>&1 &
-  set +m
-  ahead=$!
-  trap 'kill -- "-$ahead" 2>/dev/null || true' EXIT
+  if includes faults; then cargo test --workspace --features slow --test chaos --test power_cut --no-run; fi
+  if includes lint; then lint_rust; fi
 }
 
 # Runs the simulation with MERIDIAN_SEEDS (20000) seeds.

@@ -28,7 +28,6 @@ jobs:
     timeout-minutes: 240
     env:
       CARGO_TARGET_DIR: /var/cache/meridian-ci
-      CARGO_INCREMENTAL: "0"
       MERIDIAN_RELEASE: ${{ inputs.step == 'artefacts' && '/var/tmp/release' || '' }}
     steps:
       - uses: actions/checkout@v6
@@ -61,7 +60,7 @@ jobs:
           name: release
           path: ${{ env.MERIDIAN_RELEASE }}
 
-      # All jobs share the libraries that the default steps have built. A cache for each would exceed GitHub's quota.
+      # All jobs share one cache of the libraries. A cache for each would exceed GitHub's quota.
       - id: cache
         uses: actions/cache/restore@v5
         with:
@@ -76,7 +75,8 @@ jobs:
 
       - id: trim
         if: inputs.step == '' && github.ref == 'refs/heads/main' && steps.cache.outputs.cache-hit != 'true'
-        run: cargo clean --workspace && cargo clean --workspace --release
+        # The default steps make no release build, but the daily jobs need its libraries.
+        run: .ci/run release && cargo clean --workspace && cargo clean --workspace --release
       - if: steps.trim.outcome == 'success'
         uses: actions/cache/save@v5
         with:
