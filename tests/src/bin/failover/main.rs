@@ -2,7 +2,8 @@
 //! `meridian promote --yes` has made another Region the primary one.
 //!
 //! ```text
-//! cargo build --release && cargo run --release -p meridian-tests --bin failover -- [--runs 50] [--latency 50]
+//! cargo build --release
+//! cargo run --release -p meridian-tests --features slow --bin failover -- [--runs 50] [--latency 50]
 //! ```
 //! With `--keys 10000` it measures instead how all keys leave a Region. `--latency` is the one-way latency between Regions in milliseconds. The time includes the start of the command. Run
 //! it on a machine without other work.
