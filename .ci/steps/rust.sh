@@ -63,7 +63,7 @@ step_seeds() { MERIDIAN_SEEDS=${MERIDIAN_SEEDS:-20000} cargo test --workspace --
 # Runs each fuzz target for MERIDIAN_FUZZ_SECONDS (600).
 # Run it after a change of a parser. Needs a C++ compiler.
 step_fuzz() {
-  local fuzz corpus target
+  local fuzz corpus name
   fuzz=$(realpath -m "$WORK/fuzz") corpus=$fuzz/corpus
   command -v c++ >/dev/null || { apt-get update -qq && apt-get install -y -qq g++; }
   cargo install --quiet --locked --debug --root "$fuzz" --target-dir "$fuzz/tool" "$CARGO_FUZZ"
@@ -72,9 +72,9 @@ step_fuzz() {
   # Sanitizers need a nightly compiler, and Meridian's crates have no unsafe code. Overflow checks are on.
   local options=(--fuzz-dir tests/fuzz --target-dir "$fuzz/target" --sanitizer none)
   "$fuzz/bin/cargo-fuzz" build "${options[@]}"
-  for target in $("$fuzz/bin/cargo-fuzz" list --fuzz-dir tests/fuzz); do
-    echo "-- $target"
-    "$fuzz/bin/cargo-fuzz" run "${options[@]}" "$target" "$corpus/$target" -- \
+  for name in $("$fuzz/bin/cargo-fuzz" list --fuzz-dir tests/fuzz); do
+    echo "-- $name"
+    "$fuzz/bin/cargo-fuzz" run "${options[@]}" "$name" "$corpus/$name" -- \
       -max_total_time="${MERIDIAN_FUZZ_SECONDS:-600}" -max_len=16384 -timeout=30 -verbosity=0 -print_final_stats=1
   done
 }
