@@ -83,8 +83,7 @@ SCRIPTS = {
 }
 
 
-def arguments(script, cluster):
-    known = {"ENDPOINT": cluster.endpoint, "MERIDIAN": cluster.binary}
+def arguments(script, known):
     given = [known.get(argument, argument) for argument in SCRIPTS[script]]
     if script == "clients.conformance":
         # The directory with the newest model, and the file for the results of the conformance requests.
@@ -94,12 +93,12 @@ def arguments(script, cluster):
     return given
 
 
-def run_in_turn(scripts, cluster, failed):
+def run_in_turn(scripts, known, failed):
     """Runs scripts one after the other, until any script has failed. Prints each one's output when it has ended."""
     for script in scripts:
         if failed:
             return
-        started, command = time.monotonic(), [sys.executable, "-m", script, *arguments(script, cluster)]
+        started, command = time.monotonic(), [sys.executable, "-m", script, *arguments(script, known)]
         # A pipe would stay open as long as any process that the script has started.
         with tempfile.TemporaryFile() as output:
             code = subprocess.run(command, stdout=output, stderr=subprocess.STDOUT).returncode
@@ -111,16 +110,29 @@ def run_in_turn(scripts, cluster, failed):
             failed.append(script)
 
 
+def run_on_shared_cluster(scripts, binary, failed):
+    """Stops the cluster after its last script, because even an idle one takes processor time from the others."""
+    if not scripts:
+        return
+    with Cluster(binary, principals=PRINCIPALS) as cluster:
+        print(f"ready in {cluster.ready_milliseconds} ms", flush=True)
+        run_in_turn(scripts, {"ENDPOINT": cluster.endpoint}, failed)
+
+
 def main():
     binary, *chosen = sys.argv[1:]
     scripts, failed = chosen or list(SCRIPTS), []
     shared = [script for script in scripts if "ENDPOINT" in SCRIPTS[script]]
-    own = [[script] for script in scripts if script not in shared and script not in TIMED]
-    with Cluster(binary, principals=PRINCIPALS) as cluster:
-        print(f"ready in {cluster.ready_milliseconds} ms", flush=True)
-        with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
-            list(pool.map(lambda some: run_in_turn(some, cluster, failed), [shared, *own]))
-        run_in_turn([script for script in scripts if script in TIMED], cluster, failed)
+    own = [script for script in scripts if script not in shared and script not in TIMED]
+    known = {"MERIDIAN": binary}
+
+    with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+        runs = [pool.submit(run_on_shared_cluster, shared, binary, failed)]
+        runs += [pool.submit(run_in_turn, [script], known, failed) for script in own]
+        for run in runs:
+            run.result()
+    run_in_turn([script for script in scripts if script in TIMED], known, failed)
+
     if failed:
         print(f"FAILED  {', '.join(failed)}")
     return 1 if failed else 0
