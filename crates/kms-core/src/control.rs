@@ -20,6 +20,7 @@ mod recent;
 mod recovery;
 mod residency;
 mod restore;
+mod secrets;
 mod state;
 
 pub use audit_break::{AUDIT_BREAKS_MAX, AuditBreak, AuditBreakReason, AuditHead, DeclareAuditBreak};
@@ -46,4 +47,5 @@ pub use recent::{RECENT_PROPOSALS, RecentProposals};
 pub use recovery::{KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, UnconfirmedKeys};
 pub use residency::{ACCEPTED_MAX, Placement, ResidencyException, ResidencyRule, ResidencyRules, Subject};
 pub use restore::{KeyEnd, RestoreKeySet, RestoreMaterial};
+pub use secrets::{SECRETS_MAX, SecretId, Secrets, SecretsInUse};
 pub use state::{ControlState, FORMER_SIGNING_KEYS_MAX, RegionEntry, RegionRole};

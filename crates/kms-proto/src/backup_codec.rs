@@ -43,7 +43,7 @@ pub struct BackupHeader {
     pub signing_key_id: Option<[u8; 32]>,
     /// The data key, sealed to the Region's own sealing key. Empty unless the Region restores itself from this file.
     pub region_data_key: Vec<u8>,
-    /// Whether that Region was waiting for changes that it lacked.
+    /// Whether the Region was `incomplete`. Before 1.0, only a Region that restores itself said so, and only in its folder.
     pub is_partial: bool,
     /// The generations in its folder that it lacked, each with its ID and the bytes of its files. Unless the Region was
     /// waiting, an operator had given them up.
@@ -59,6 +59,11 @@ pub struct BackupHeader {
     pub cluster_keys: ClusterKeys,
     /// The Regions that may hold keys. Empty below format level 10.
     pub regions: BTreeSet<RegionName>,
+    /// The ID of the last generation that the node of this store has ended itself, by a fault or a clean stop. A node that
+    /// still writes that generation has returned to a snapshot. Zero if there is none, and below format level 11.
+    pub succeeds: u64,
+    /// When the Region had last withdrawn a secret from its files. `None` below format level 11.
+    pub secret_withdrawn_at: Option<Timestamp>,
 }
 
 impl BackupHeader {
@@ -122,6 +127,8 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         follows: header.follows,
         cluster_keys: header.cluster_keys.0.iter().map(|key| key.0).collect(),
         regions: header.regions.iter().map(ToString::to_string).collect(),
+        succeeds: header.succeeds,
+        secret_withdrawn_at_ms: header.secret_withdrawn_at.map(Timestamp::millis),
     }
     .encode_to_vec()
 }
@@ -152,6 +159,8 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         follows: m.follows,
         cluster_keys: ClusterKeys(m.cluster_keys.into_iter().map(ShortKeyId).collect()),
         regions: m.regions.iter().map(|region| HEADER.region(region)).collect::<Result<_, _>>()?,
+        succeeds: m.succeeds,
+        secret_withdrawn_at: m.secret_withdrawn_at_ms.map(Timestamp::from_millis),
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
     Ok(header)

@@ -35,6 +35,8 @@ pub(crate) fn header(identity: &BackupIdentity) -> BackupHeader {
         follows: 0,
         cluster_keys: Default::default(),
         regions: Default::default(),
+        succeeds: 0,
+        secret_withdrawn_at: None,
     }
 }
 

@@ -38,8 +38,10 @@ impl FormatLevel {
     pub const EVIDENCE: Self = Self(9);
     /// The level of version 0.5.
     pub const APPLICATIONS: Self = Self(10);
+    /// The level of version 1.0.
+    pub const STABLE: Self = Self(11);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::APPLICATIONS;
+    pub const LATEST: Self = Self::STABLE;
 }
 
 impl FormatLevel {
@@ -104,6 +106,10 @@ impl FormatLevel {
                  certificate authority. An operator can disable a key in all its Regions. The audit log is closed and compressed in pieces, which can \
                  be archived or expire."
             }
+            Self::STABLE => {
+                "A Region that has missed the change of a secret is reported. A node that returns to a snapshot with memory \
+                 tells its own later backup files from those of a clone."
+            }
             _ => "",
         }
     }
@@ -120,6 +126,7 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
+            Self::Recovery(RecoveryBody::ReportSecrets(_) | RecoveryBody::AcceptSecrets) => FormatLevel::STABLE,
             Self::DisableEverywhere(_)
             | Self::Recovery(
                 RecoveryBody::ReturnDisableOrder(..) | RecoveryBody::ReportRestore(_) | RecoveryBody::ReportMirror(_),

@@ -2,7 +2,7 @@
 
 use super::{
     ClusterRestore, FileKind, Fingerprints, FormatLevel, InitialProperties, Positions, ReportPositions,
-    RestoreMaterial, SealedBox,
+    RestoreMaterial, SealedBox, Secrets, SecretsInUse,
 };
 use crate::disable::DisableOrder;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
@@ -31,6 +31,8 @@ pub struct RegionRecovery {
     pub cluster_restore: ClusterRestore,
     /// Whether its audit log has a mirror, so that a new disk expects one too.
     pub is_mirrored: bool,
+    /// The secrets in its files. Empty below [`FormatLevel::STABLE`].
+    pub secrets: Secrets,
 }
 
 impl RegionRecovery {
@@ -258,6 +260,10 @@ pub enum RecoveryBody {
     ReportRestore(ClusterRestore),
     /// Reports whether the proposing Region's audit log has a mirror. Needs [`FormatLevel::APPLICATIONS`].
     ReportMirror(bool),
+    /// Reports the secrets in the proposing Region's files. Needs [`FormatLevel::STABLE`].
+    ReportSecrets(SecretsInUse),
+    /// An operator lets the proposing Region keep the secrets that others have withdrawn. Needs [`FormatLevel::STABLE`].
+    AcceptSecrets,
 }
 
 impl super::KeySet {

@@ -6,7 +6,8 @@ use crate::regional_codec::stamps;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{
     ClusterKeys, ClusterRestore, FileKind, Fingerprints, KeptProperties, Position, Positions, RecoveryBody,
-    RegionRecovery, ReportPositions, ResealMaterial, RestoreMaterial, ShortKeyId, UnconfirmedKeys,
+    RegionRecovery, ReportPositions, ResealMaterial, RestoreMaterial, SecretId, Secrets, SecretsInUse, ShortKeyId,
+    UnconfirmedKeys,
 };
 use kms_core::disable::DisableOrder;
 use kms_types::{KeyMaterialId, Timestamp};
@@ -77,6 +78,8 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
         }),
         RecoveryBody::ReportRestore(report) => Body::ReportRestore(cluster_restore(report)),
         RecoveryBody::ReportMirror(is_mirrored) => Body::ReportMirror(*is_mirrored),
+        RecoveryBody::ReportSecrets(report) => Body::ReportSecrets(secrets_in_use(report)),
+        RecoveryBody::AcceptSecrets => Body::AcceptSecrets(pb::AcceptSecrets {}),
         RecoveryBody::KeepProperties { key_id, added_at, kept: properties } => {
             Body::KeepProperties(pb::KeepProperties {
                 key_id: key_id.to_string(),
@@ -143,6 +146,8 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
         }),
         Body::ReportRestore(m) => RecoveryBody::ReportRestore(parse_cluster_restore(format, m)?),
         Body::ReportMirror(is_mirrored) => RecoveryBody::ReportMirror(is_mirrored),
+        Body::ReportSecrets(m) => RecoveryBody::ReportSecrets(parse_secrets_in_use(m)),
+        Body::AcceptSecrets(_) => RecoveryBody::AcceptSecrets,
         Body::KeepProperties(m) => RecoveryBody::KeepProperties {
             key_id: format.key_id(&m.key_id)?,
             added_at: Timestamp::from_millis(m.added_at_ms),
@@ -168,6 +173,7 @@ pub(super) fn of_region(recovery: &RegionRecovery) -> Option<pb::RegionRecovery>
         cluster_restore: (recovery.cluster_restore != ClusterRestore::default())
             .then(|| cluster_restore(&recovery.cluster_restore)),
         is_mirrored: recovery.is_mirrored,
+        secrets: (recovery.secrets != Secrets::default()).then(|| secrets(&recovery.secrets)),
     };
     (*recovery != RegionRecovery::default()).then_some(message)
 }
@@ -190,7 +196,35 @@ pub(super) fn parse_of_region(
         positions: Positions(value.positions.iter().map(parse_position).collect()),
         cluster_restore: parse_cluster_restore(format, value.cluster_restore.unwrap_or_default())?,
         is_mirrored: value.is_mirrored,
+        secrets: parse_secrets(value.secrets.unwrap_or_default()),
     })
+}
+
+fn secrets(secrets: &Secrets) -> pb::RegionSecrets {
+    pb::RegionSecrets {
+        in_use: Some(secrets_in_use(&secrets.in_use)),
+        missed: secrets.missed.iter().map(|secret| secret.0).collect(),
+        withdrawn_at_ms: secrets.withdrawn_at.map(Timestamp::millis),
+    }
+}
+
+fn parse_secrets(m: pb::RegionSecrets) -> Secrets {
+    Secrets {
+        in_use: parse_secrets_in_use(m.in_use.unwrap_or_default()),
+        missed: m.missed.into_iter().map(SecretId).collect(),
+        withdrawn_at: m.withdrawn_at_ms.map(Timestamp::from_millis),
+    }
+}
+
+fn secrets_in_use(in_use: &SecretsInUse) -> pb::SecretsInUse {
+    pb::SecretsInUse {
+        principals: in_use.principals.iter().map(|secret| secret.0).collect(),
+        recipient: in_use.recipient.map(|secret| secret.0),
+    }
+}
+
+fn parse_secrets_in_use(m: pb::SecretsInUse) -> SecretsInUse {
+    SecretsInUse { principals: m.principals.into_iter().map(SecretId).collect(), recipient: m.recipient.map(SecretId) }
 }
 
 fn cluster_restore(restore: &ClusterRestore) -> pb::ClusterRestore {

@@ -50,6 +50,8 @@ fn header() -> BackupHeader {
         follows: 0,
         cluster_keys: Default::default(),
         regions: Default::default(),
+        succeeds: 0,
+        secret_withdrawn_at: None,
     }
 }
 

@@ -320,6 +320,8 @@ impl<'a> Print<'a> {
             RecoveryBody::ReportFingerprints(_)
             | RecoveryBody::ReportPositions(_)
             | RecoveryBody::ReportRestore(_)
+            | RecoveryBody::ReportSecrets(_)
+            | RecoveryBody::AcceptSecrets
             | RecoveryBody::ReportMirror(_) => {
                 unreachable!("an exploration has no files")
             }

@@ -5,7 +5,8 @@ use crate::control::fingerprints::FINGERPRINT_BYTES_MAX;
 use crate::control::positions::POSITIONS_MAX;
 use crate::control::{
     ClusterRestore, ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, RecoveryBody,
-    Refusal, RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, UnconfirmedKeys,
+    Refusal, RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, SECRETS_MAX, SecretsInUse,
+    UnconfirmedKeys,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,8 @@ impl ControlState {
             RecoveryBody::ReportPositions(report) => self.report_positions(region, report),
             RecoveryBody::ReportRestore(report) => self.report_restore(region, report),
             RecoveryBody::ReportMirror(is_mirrored) => self.report_mirror(region, *is_mirrored),
+            RecoveryBody::ReportSecrets(report) => self.report_secrets(region, at, report),
+            RecoveryBody::AcceptSecrets => self.accept_secrets(region),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.keep_properties(region, key_id, *added_at, kept)
             }
@@ -96,6 +99,21 @@ impl ControlState {
         let old = self.line(region)?;
         let mut entry = old.clone();
         entry.recovery.fingerprints = old.recovery.fingerprints.after(report);
+        put_line(old, entry)
+    }
+
+    fn report_secrets(&self, region: &RegionName, at: Timestamp, report: &SecretsInUse) -> Step {
+        if report.principals.len() > SECRETS_MAX {
+            return Err(Refusal::Malformed);
+        }
+        let changed = self.after_secrets(self.full_line(region)?, report, at);
+        Ok((changed.into_iter().map(Arc::new).map(ControlChange::PutRegion).collect(), Vec::new()))
+    }
+
+    fn accept_secrets(&self, region: &RegionName) -> Step {
+        let old = self.full_line(region)?;
+        let mut entry = old.clone();
+        entry.recovery.secrets.missed.clear();
         put_line(old, entry)
     }
 

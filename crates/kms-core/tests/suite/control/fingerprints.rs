@@ -1,7 +1,7 @@
-//! The fingerprints of the Regions' files.
+//! The fingerprints of the Regions' files, and the secrets in them.
 
 use super::*;
-use kms_core::control::{FileKind, FormatLevel, RecoveryBody};
+use kms_core::control::{FileKind, FormatLevel, RecoveryBody, SECRETS_MAX, SecretId, SecretsInUse};
 
 fn report(fingerprint: &str) -> ControlBody {
     ControlBody::Recovery(RecoveryBody::ReportFingerprints([(FileKind::Principals, fingerprint.to_owned())].into()))
@@ -52,4 +52,60 @@ fn a_regions_own_history_shows_that_it_has_gone_back_to_a_former_file() {
 
     log.does(&a(), report(""));
     assert!(!has_gone_back(&log, a(), "second"), "a file that was only away may return");
+}
+
+fn secrets(principals: &[u64], recipient: Option<u64>) -> ControlBody {
+    let principals = principals.iter().copied().map(SecretId).collect();
+    ControlBody::Recovery(RecoveryBody::ReportSecrets(SecretsInUse { principals, recipient: recipient.map(SecretId) }))
+}
+
+fn outdated(log: &Log, region: &kms_types::RegionName) -> Vec<FileKind> {
+    let in_use = &log.state.region(region).unwrap().recovery.secrets.in_use;
+    log.state.outdated_files(region, in_use).into_iter().collect()
+}
+
+fn with_equal_secrets() -> Log {
+    let mut log = Log::with_key(false);
+    log.does(&a(), secrets(&[1, 2], Some(8)));
+    log.does(&b(), secrets(&[1, 2], Some(8)));
+    log
+}
+
+#[test]
+fn a_region_misses_only_secrets_that_it_shares_with_one_that_withdraws_them() {
+    let mut log = with_equal_secrets();
+    log.does(&a(), secrets(&[1, 2, 3], Some(8)));
+    assert_eq!(log.state.secret_withdrawn_at(&a()), None);
+    log.does(&a(), secrets(&[1, 2], None));
+    log.does(&a(), secrets(&[1, 2], Some(8)));
+    assert_eq!(
+        outdated(&log, &b()),
+        [],
+        "a local principal and a folder that was switched off concern no other Region"
+    );
+
+    log.does(&a(), secrets(&[4, 2], Some(9)));
+    assert_eq!(outdated(&log, &b()), [FileKind::Principals, FileKind::Recipient]);
+    log.does(&b(), secrets(&[4, 2], Some(8)));
+    assert_eq!(outdated(&log, &b()), [FileKind::Recipient]);
+    assert_eq!(outdated(&log, &a()), []);
+    assert!(log.state.secret_withdrawn_at(&b()).is_some());
+}
+
+#[test]
+fn an_acceptance_covers_no_later_withdrawal() {
+    let mut log = with_equal_secrets();
+    log.does(&a(), secrets(&[2], Some(8)));
+    log.does(&b(), ControlBody::Recovery(RecoveryBody::AcceptSecrets));
+    assert_eq!(outdated(&log, &b()), []);
+
+    log.does(&a(), secrets(&[], Some(8)));
+    assert_eq!(outdated(&log, &b()), [FileKind::Principals]);
+}
+
+#[test]
+fn a_report_of_secrets_is_bounded_and_needs_its_level() {
+    let too_many = secrets(&(0..).take(SECRETS_MAX + 1).collect::<Vec<u64>>(), None);
+    assert_eq!(too_many.level(), FormatLevel::STABLE);
+    Log::with_key(false).refuses(&a(), too_many, Refusal::Malformed);
 }

@@ -188,5 +188,7 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         follows: 0,
         cluster_keys,
         regions,
+        succeeds: 0,
+        secret_withdrawn_at: source.control.state().secret_withdrawn_at(source.service.region()),
     }
 }

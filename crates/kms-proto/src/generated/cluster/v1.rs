@@ -3896,7 +3896,8 @@ pub struct RestoreKeysRequest {
     /// Tombstones (meridian.state.v1.BackupRemovals). They are merged after `shared`, and before the keys.
     #[prost(bytes = "vec", optional, tag = "40")]
     pub removals: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
-    /// With `new_cluster`: the operator merges this backup although the cluster was restored from another one.
+    /// With `new_cluster`: the operator merges this backup although the cluster has another history. Keys that the cluster has
+    /// created stay as they are.
     #[prost(bool, tag = "60")]
     pub second_cluster: bool,
     /// With `new_cluster`: RestoreKeys records this after everything else in the request.
@@ -4003,7 +4004,7 @@ pub struct RestoredKey {
     /// Versions of imported key material that return.
     #[prost(uint32, tag = "8")]
     pub imports: u32,
-    /// In a plan: RestoreKeys has something to do for the key, if only to store stamps.
+    /// In a plan: RestoreKeys has something to do for the key, if only to store stamps. In its answer: it has done so.
     #[prost(bool, tag = "9")]
     pub has_steps: bool,
     /// Why the key does not return completely; empty if it does.

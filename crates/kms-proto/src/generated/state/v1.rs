@@ -195,7 +195,7 @@ pub struct Replicas {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51, 60, 61, 62")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51, 60, 61, 62, 70, 71")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -236,7 +236,36 @@ pub mod recovery_command {
         /// Whether the proposing Region's audit log has a mirror. Needs format level 10.
         #[prost(bool, tag = "62")]
         ReportMirror(bool),
+        /// Needs format level 11.
+        #[prost(message, tag = "70")]
+        ReportSecrets(super::SecretsInUse),
+        /// Needs format level 11.
+        #[prost(message, tag = "71")]
+        AcceptSecrets(super::AcceptSecrets),
     }
+}
+/// The secrets in a Region's files, each as the first 8 bytes of its SHA-256.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecretsInUse {
+    /// Ascending.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub principals: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, optional, tag = "2")]
+    pub recipient: ::core::option::Option<u64>,
+}
+/// The proposing Region keeps the secrets that other Regions have withdrawn.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptSecrets {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionSecrets {
+    #[prost(message, optional, tag = "1")]
+    pub in_use: ::core::option::Option<SecretsInUse>,
+    /// Those that another Region has withdrawn, ascending.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub missed: ::prost::alloc::vec::Vec<u64>,
+    /// When the Region itself has last withdrawn one.
+    #[prost(uint64, optional, tag = "3")]
+    pub withdrawn_at_ms: ::core::option::Option<u64>,
 }
 /// What one Region has restored of a lost cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1267,6 +1296,9 @@ pub struct RegionRecovery {
     /// Needs format level 10.
     #[prost(bool, tag = "61")]
     pub is_mirrored: bool,
+    /// Absent while empty. Needs format level 11.
+    #[prost(message, optional, tag = "70")]
+    pub secrets: ::core::option::Option<RegionSecrets>,
 }
 /// Keys that await an operator's confirmation. Nothing is sealed to the one, and signatures of the other are invalid.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2382,7 +2414,7 @@ pub struct BackupHeader {
     /// In a folder of a Region that restores itself: the data key once more, sealed to the Region's sealing key.
     #[prost(bytes = "vec", tag = "41")]
     pub region_data_key: ::prost::alloc::vec::Vec<u8>,
-    /// In such a folder: the Region was waiting for changes that it lacked.
+    /// The Region was `incomplete`. Before 1.0, only the files of such a folder say so.
     #[prost(bool, tag = "42")]
     pub is_partial: bool,
     /// In such a folder: the generations that the store lacked. Unless it was waiting, an operator had given them up.
@@ -2401,6 +2433,12 @@ pub struct BackupHeader {
     /// From format level 10 on: the Regions that may hold keys, ascending.
     #[prost(string, repeated, tag = "61")]
     pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In a folder, from format level 11 on: the ID of the last generation that the node of this store has ended itself.
+    #[prost(fixed64, tag = "70")]
+    pub succeeds: u64,
+    /// From format level 11 on: when the Region had last withdrawn a secret from its principals file, or its recipient.
+    #[prost(uint64, optional, tag = "71")]
+    pub secret_withdrawn_at_ms: ::core::option::Option<u64>,
 }
 /// A generation of a backup folder whose contents a store did not have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5,7 +5,7 @@ use crate::state_formats::strategies;
 use kms_core::control::{
     ClusterKeys, ClusterRestore, ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus,
     KeptProperties, Position, Positions, RecoveryBody, RegionEntry, RegionRecovery, RegionRole, ReportPositions,
-    ResealMaterial, ShortKeyId, UnconfirmedKeys,
+    ResealMaterial, SecretId, Secrets, SecretsInUse, ShortKeyId, UnconfirmedKeys,
 };
 use proptest::collection::{btree_map, btree_set};
 use proptest::option;
@@ -44,8 +44,14 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
         ("keep-properties", RecoveryBody::KeepProperties { key_id, added_at, kept }),
         ("report-restore", RecoveryBody::ReportRestore(restored_cluster())),
         ("report-mirror", RecoveryBody::ReportMirror(true)),
+        ("report-secrets", RecoveryBody::ReportSecrets(used_secrets())),
+        ("accept-secrets", RecoveryBody::AcceptSecrets),
     ];
     bodies.into_iter().map(|(name, body)| (name, ControlBody::Recovery(body))).collect()
+}
+
+fn used_secrets() -> SecretsInUse {
+    SecretsInUse { principals: [SecretId(1), SecretId(u64::MAX)].into(), recipient: Some(SecretId(0)) }
 }
 
 fn restored_cluster() -> ClusterRestore {
@@ -103,7 +109,12 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     restored.recovery.cluster_restore = restored_cluster();
     restored.recovery.is_mirrored = true;
 
+    let mut with_secrets = restored.clone();
+    with_secrets.recovery.secrets =
+        Secrets { in_use: used_secrets(), missed: [SecretId(1)].into(), withdrawn_at: Some(at(5)) };
+
     vec![
+        ("region-secrets", ControlChange::PutRegion(Arc::new(with_secrets))),
         ("region-restored-and-mirrored", ControlChange::PutRegion(Arc::new(restored))),
         ("region-positions", ControlChange::PutRegion(with_position)),
         ("region-recovery", line(Vec::new(), Fingerprints::default())),
@@ -149,8 +160,20 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
         .prop_map(|(reached, retired)| RecoveryBody::ReportPositions(ReportPositions { reached, retired }));
     let restore = cluster_restore().prop_map(RecoveryBody::ReportRestore);
     let mirror = any::<bool>().prop_map(RecoveryBody::ReportMirror);
-    prop_oneof![keep, trust, report, reseal, properties, files, destructions, reached, restore, mirror]
+    let secrets = secrets().prop_map(|secrets| RecoveryBody::ReportSecrets(secrets.in_use));
+    prop_oneof![keep, trust, report, reseal, properties, files, destructions, reached, restore, mirror, secrets]
         .prop_map(ControlBody::Recovery)
+}
+
+fn secrets() -> impl Strategy<Value = Secrets> {
+    let id = || any::<u64>().prop_map(SecretId);
+    let in_use = (btree_set(id(), 0..3), option::of(id()))
+        .prop_map(|(principals, recipient)| SecretsInUse { principals, recipient });
+    (in_use, btree_set(id(), 0..3), option::of(strategies::time())).prop_map(|(in_use, missed, withdrawn_at)| Secrets {
+        in_use,
+        missed,
+        withdrawn_at,
+    })
 }
 
 fn cluster_restore() -> impl Strategy<Value = ClusterRestore> {
@@ -174,11 +197,11 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
         option::of(strategies::time()),
         btree_map(file_kind(), proptest::collection::vec("[a-f0-9]{0,8}", 1..3), 0..3).prop_map(Fingerprints),
         positions().prop_map(Positions),
-        (cluster_restore(), any::<bool>()),
+        (cluster_restore(), any::<bool>(), secrets()),
     )
         .prop_map(
             |(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions, reported)| {
-                let (cluster_restore, is_mirrored) = reported;
+                let (cluster_restore, is_mirrored, secrets) = reported;
                 RegionRecovery {
                     wrapped_keys,
                     former_wrapped_keys,
@@ -188,6 +211,7 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
                     positions,
                     cluster_restore,
                     is_mirrored,
+                    secrets,
                 }
             },
         )

@@ -88,6 +88,8 @@ mod tests {
             follows: 0,
             cluster_keys: Default::default(),
             regions: Default::default(),
+            succeeds: 0,
+            secret_withdrawn_at: None,
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1
     }
