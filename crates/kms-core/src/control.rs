@@ -42,7 +42,7 @@ pub use membership::{
 };
 pub use operators::{OPERATORS_MAX, OperatorBody, OperatorEntry, Operators, REVOKED_SERIALS_MAX};
 pub use outcome::{Applied, ControlChange, ControlEffect, ControlOutcome, Refusal};
-pub use positions::{Position, Positions, ReportPositions};
+pub use positions::{Fork, OwnGeneration, Position, Positions, ReportPositions};
 pub use recent::{RECENT_PROPOSALS, RecentProposals};
 pub use recovery::{KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, UnconfirmedKeys};
 pub use residency::{ACCEPTED_MAX, Placement, ResidencyException, ResidencyRule, ResidencyRules, Subject};

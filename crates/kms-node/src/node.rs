@@ -548,7 +548,7 @@ async fn start_control(
             observer,
             local,
             clock: Arc::clone(clock),
-            draw_proposal_id: Arc::new(|| ProposalId(*uuid::Uuid::new_v4().as_bytes())),
+            draw_proposal_id: Arc::new(|| ProposalId(crate::entropy::unrepeated_id().to_be_bytes())),
         },
     )
     .await?;

@@ -27,6 +27,43 @@ pub struct Position {
     pub at: Timestamp,
 }
 
+/// What a store knows about a generation that it has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OwnGeneration {
+    /// The last batch that it has numbered.
+    pub written: u64,
+    /// The last batch that it has offered to the control log.
+    pub reported: u64,
+    /// The last batch in which a caller changed something.
+    pub last_change: Option<Position>,
+}
+
+/// How a store relates to a position that was reported after the snapshot from which it runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fork {
+    /// The position shows the loss, as long as the store numbers no further batch in that generation.
+    Behind,
+    /// The store has given the same numbers to other changes. This position must go on record for the lost ones. No file
+    /// has its generation, so only an operator ends the loss.
+    Overtaken(Position),
+}
+
+impl OwnGeneration {
+    /// Compares the generation with its position in the control log. Returns `None` if this store has reported that position.
+    #[must_use]
+    pub fn fork(&self, recorded: &Position) -> Option<Fork> {
+        // A copy of the store may have been made between a change and its report.
+        let is_last_change = self.last_change.is_some_and(|own| own.batch == recorded.batch && own.at == recorded.at);
+        if recorded.batch <= self.reported || is_last_change {
+            return None;
+        }
+        if self.written < recorded.batch {
+            return Some(Fork::Behind);
+        }
+        Some(Fork::Overtaken(Position { generation: !recorded.generation, ..*recorded }))
+    }
+}
+
 /// One position for each generation, oldest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Positions(pub Vec<Position>);

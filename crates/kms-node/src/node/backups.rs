@@ -6,6 +6,7 @@ pub(crate) mod history;
 pub(crate) mod installation;
 mod ledger;
 pub(crate) mod positions;
+mod receipt;
 pub(crate) mod reporter;
 
 use backup_folder::BackupFolder;

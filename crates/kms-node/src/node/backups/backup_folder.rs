@@ -15,16 +15,17 @@ pub(crate) mod following;
 mod founding;
 mod inspector;
 pub(crate) mod keeper;
+mod pruning;
 pub(crate) mod recorder;
 mod self_restore;
 mod survey;
 mod upgraded_copy;
 mod writers;
 
-use super::ledger::Ledger;
+use super::ledger::{Ledger, receipt_row};
 use super::positions::Reached;
 use crate::config::{BackupFolderConfig, NodeConfig};
-use kms_backup::Generation;
+use kms_backup::{FolderFile, Generation};
 use kms_core::control::{ControlChange, FormatLevel, Positions};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::backup_folder::{Evidence, lacks_import};
@@ -33,7 +34,7 @@ use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
 use kms_proto::control_codec;
 use kms_service::PublishedState;
-use kms_store::{Keyspace, StoreError};
+use kms_store::StoreError;
 use kms_types::{KeyId, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use recorder::Recorder;
@@ -390,11 +391,24 @@ impl BackupFolder {
         self.health.borrow().phase == Phase::Current
     }
 
-    /// Returns the generation to which this node is appending. After a fault it has none, and its last file may be ahead of the
-    /// store, as when a snapshot of the running machine was put back.
-    fn open_generation(&self) -> Option<Generation> {
-        let health = self.health.borrow();
-        health.generation.filter(|_| !matches!(health.phase, Phase::Failed(_)))
+    /// Returns the file to which this node is appending. Blocks during a batch.
+    fn open_file(&self) -> Option<FolderFile> {
+        self.recorder.lock().as_ref().map(|open| open.file)
+    }
+
+    /// Stops writing a generation that has been continued after a snapshot of this node. The keeper begins another one. Blocks.
+    pub(super) fn end_generation(&self, id: u64) {
+        let mut recorder = self.recorder.lock();
+        if recorder.as_ref().is_some_and(|open| open.file.generation.id == id) {
+            let fault = anyhow::anyhow!("the Region has later changes than this node, as after a return to a snapshot");
+            self.fail(&mut recorder, &fault);
+        }
+    }
+
+    /// Records that this node ends its generation, for the header of the next one; durable afterwards.
+    pub(super) fn note_clean_stop(&self) -> Result<(), StoreError> {
+        let generation = self.health.borrow().generation;
+        generation.map_or(Ok(()), |generation| self.ledger().set_last_ended(generation))
     }
 
     /// Returns whether the folder is current, and the store lacks nothing of it.
@@ -408,17 +422,23 @@ impl BackupFolder {
         let recorder = self.recorder.lock();
         let Some(open) = recorder.as_ref() else { return Ok(()) };
         let row = self.reached.note_change(open.file.generation.id, open.batches, now);
-        self.ledger().0.put_durably(Keyspace::Regional, &row.key, &row.value.unwrap_or_default())
+        self.ledger().write([row])
     }
 
     /// Returns the store's positions, once the folder shows them durably too. A later store would otherwise wait for a batch
     /// that it has. Blocks.
     pub(super) fn settled_positions(&self) -> Positions {
+        let _between_batches = self.checked_recorder();
+        self.reached.own_changes()
+    }
+
+    /// Locks the recorder and syncs its file. Closes the file if it is not as this node has left it. Blocks.
+    fn checked_recorder(&self) -> MutexGuard<'_, Option<Recorder>> {
         let mut recorder = self.recorder.lock();
         if let Some(Err(error)) = recorder.as_ref().map(|open| open.appender.append(Vec::new(), self.deadline)) {
-            self.fail(&mut recorder, error.to_string());
+            self.fail(&mut recorder, &error.into());
         }
-        self.reached.own_changes()
+        recorder
     }
 
     /// Returns whether the folder does not record changes yet after the start, and has not failed either.
@@ -467,9 +487,15 @@ impl BackupFolder {
     }
 
     /// Closes the file of changes. The keeper opens another one.
-    fn fail(&self, recorder: &mut MutexGuard<'_, Option<Recorder>>, fault: String) {
-        **recorder = None;
-        self.report(fault);
+    fn fail(&self, recorder: &mut MutexGuard<'_, Option<Recorder>>, fault: &anyhow::Error) {
+        // The position in the file may not show the further bytes yet.
+        if let Some(closed) = recorder.take()
+            && fault.downcast_ref().is_some_and(changes_file::has_grown)
+            && let Err(error) = self.ledger().write([receipt_row(closed.file, None)])
+        {
+            tracing::error!(%error, "the store could not record that it lacks the end of a backup file");
+        }
+        self.report(format!("{fault:#}"));
     }
 
     fn report(&self, fault: String) {

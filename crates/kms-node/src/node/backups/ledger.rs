@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! regional  0x0b GENERATION-ID      batches of a generation that this store has written
+//!           0x0d GENERATION-ID      the last of them that it has offered to the control log
+//!           0x0e ID NUMBER KIND     the [`Receipt`] of a file that it has written
 //! node      backup/merged/FILE      bytes of a file that it has merged, and when; also positions ([`coverage_codec`])
 //!           backup/noticed/GEN      bytes of a generation for which it has held its dates
 //!           backup/awaited/GEN      bytes of a generation for which it has begun a wait
@@ -9,13 +11,16 @@
 //!           backup/lacks            the start at which it became suspect of lacking changes
 //!           backup/last-merge       meridian.cluster.v1.FolderMerge
 //!           backup/last-written     ID of the last generation that it has begun
+//!           backup/last-ended       ID of the last generation that a clean stop has ended
 //! ```
 //! Numbers and times in milliseconds have 8 bytes, big endian.
 
-use kms_backup::Generation;
+use super::receipt::Receipt;
+use kms_backup::{FolderFile, Generation, Kind};
 use kms_core::recovery::backup::{Coverage, Reach};
 use kms_proto::cluster::v1::FolderMerge;
 use kms_proto::coverage_codec;
+use kms_proto::regional_codec::Row;
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
 use kms_types::Timestamp;
 use prost::Message as _;
@@ -23,9 +28,12 @@ use std::sync::Arc;
 
 /// Below every row kind of the regional codec.
 const BATCHES_PREFIX: u8 = 0x0b;
+const REPORTED_PREFIX: u8 = 0x0d;
+const RECEIPT_PREFIX: u8 = 0x0e;
 const LACKS: &[u8] = b"backup/lacks";
 const LAST_MERGE: &[u8] = b"backup/last-merge";
 const LAST_WRITTEN: &[u8] = b"backup/last-written";
+const LAST_ENDED: &[u8] = b"backup/last-ended";
 
 #[derive(Debug)]
 pub(super) struct Ledger(pub(super) Arc<dyn Store>);
@@ -41,6 +49,21 @@ pub(super) enum Reaction {
 /// Returns the key of the row that counts the batches in a generation.
 pub(super) fn batches_key(generation: u64) -> Vec<u8> {
     [[BATCHES_PREFIX].as_slice(), &generation.to_be_bytes()].concat()
+}
+
+/// Returns the row that says how far a generation has been offered to the control log.
+pub(super) fn reported_row(generation: u64, batch: u64) -> Row {
+    let key = [[REPORTED_PREFIX].as_slice(), &generation.to_be_bytes()].concat();
+    Row { key, value: Some(batch.to_be_bytes().to_vec()) }
+}
+
+/// Returns the row of a file's receipt. Without a receipt, the store no longer claims to have the file's contents.
+pub(super) fn receipt_row(file: FolderFile, receipt: Option<Receipt>) -> Row {
+    let mut key = vec![RECEIPT_PREFIX];
+    key.extend(file.generation.id.to_be_bytes());
+    key.extend(file.number.to_be_bytes());
+    key.push(u8::from(file.kind == Kind::Changes));
+    Row { key, value: receipt.map(|receipt| [receipt.length.to_be_bytes(), receipt.tail.to_be_bytes()].concat()) }
 }
 
 fn merged_key(file: &str) -> Vec<u8> {
@@ -59,6 +82,37 @@ impl Ledger {
 
     pub(super) fn set_batches(&self, generation: Generation, batches: u64) -> Result<(), StoreError> {
         self.0.put_durably(Keyspace::Regional, &batches_key(generation.id), &batches.to_be_bytes())
+    }
+
+    /// Writes rows of the regional keyspace together; durable afterwards.
+    pub(super) fn write(&self, rows: impl IntoIterator<Item = Row>) -> Result<(), StoreError> {
+        let mut batch = WriteBatch::new();
+        for row in rows {
+            match row.value {
+                Some(value) => batch.put(row.key, value),
+                None => batch.remove(row.key),
+            }
+        }
+        self.0.write_durably(Keyspace::Regional, batch)
+    }
+
+    /// Returns the last batch of a generation that this store has offered to the control log. `None` if another store has begun
+    /// the generation, or a version before 1.0, or if its files have no stamps. Only the others have receipts.
+    pub(super) fn reported(&self, generation: u64) -> Result<Option<u64>, StoreError> {
+        Ok(self.numbers(Keyspace::Regional, &reported_row(generation, 0).key)?.map(|[batch]| batch))
+    }
+
+    pub(super) fn receipt(&self, file: FolderFile) -> Result<Option<Receipt>, StoreError> {
+        let row = self.numbers(Keyspace::Regional, &receipt_row(file, None).key)?;
+        Ok(row.map(|[length, tail]| Receipt { length, tail }))
+    }
+
+    pub(super) fn last_ended(&self) -> Result<Option<u64>, StoreError> {
+        Ok(self.numbers(Keyspace::Node, LAST_ENDED)?.map(|[id]| id))
+    }
+
+    pub(super) fn set_last_ended(&self, generation: Generation) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Node, LAST_ENDED, &generation.id.to_be_bytes())
     }
 
     pub(super) fn last_written(&self) -> Result<Option<u64>, StoreError> {

@@ -8,11 +8,11 @@
 //! regional  0x0c    the positions of this store's own latest changes: generation, batch and two times, 8 bytes each
 //! ```
 
-use super::ledger::{Ledger, batches_key};
-use kms_core::control::{Position, Positions};
+use super::ledger::{Ledger, batches_key, reported_row};
+use kms_core::control::{Fork, OwnGeneration, Position, Positions};
 use kms_core::recovery::backup::{Coverage, Reach};
 use kms_proto::regional_codec::Row;
-use kms_store::{Keyspace, StoreError, WriteBatch};
+use kms_store::{Keyspace, StoreError};
 use kms_types::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 
@@ -25,9 +25,9 @@ pub(crate) struct Reached {
     pub(super) ledger: Ledger,
     /// The latest changes that callers have made in this store.
     own: Mutex<Positions>,
-    /// The generation of this run's changes that miss the folder, or have none. It has no files, so only a backup of the
-    /// whole state covers them.
-    unfiled_generation: u64,
+    /// The generation of the changes that miss the folder, or have none. It has no files, so only a backup of the whole state
+    /// covers them. Its first change draws it, so that a snapshot has no ID which is used later.
+    unfiled_generation: Mutex<Option<u64>>,
     /// In a Region without a folder, the regional writer holds this from numbering a batch until it has published it.
     batch_in_progress: Mutex<()>,
 }
@@ -44,7 +44,7 @@ impl Reached {
         Ok(Self {
             ledger,
             own: Mutex::new(Positions(own.collect())),
-            unfiled_generation: random_id(),
+            unfiled_generation: Mutex::default(),
             batch_in_progress: Mutex::default(),
         })
     }
@@ -64,19 +64,45 @@ impl Reached {
 
     /// Notes a change that is in no folder. Returns the rows that the store must get with it.
     pub(crate) fn note_missed(&self, at: Timestamp) -> Vec<Row> {
-        let batch = self.ledger.batches(self.unfiled_generation).ok().flatten().unwrap_or_default().saturating_add(1);
-        let counted = Row { key: batches_key(self.unfiled_generation), value: Some(batch.to_be_bytes().to_vec()) };
-        vec![counted, self.note_change(self.unfiled_generation, batch, at)]
+        let generation = *self.unfiled_generation.lock().get_or_insert_with(random_id);
+        let batch = self.ledger.batches(generation).ok().flatten().unwrap_or_default().saturating_add(1);
+
+        let counted = Row { key: batches_key(generation), value: Some(batch.to_be_bytes().to_vec()) };
+        let mut rows = vec![counted, self.note_change(generation, batch, at)];
+        if batch == 1 {
+            rows.push(reported_row(generation, 0));
+        }
+        rows
+    }
+
+    /// Lets the next change that is in no folder begin a new generation, if `has_ended` accepts the present one.
+    pub(super) fn end_unfiled(&self, has_ended: impl FnOnce(u64) -> bool) {
+        self.unfiled_generation.lock().take_if(|generation| has_ended(*generation));
+    }
+
+    /// Compares a position in the control log with what this store has reported.
+    pub(super) fn fork(&self, recorded: &Position) -> Result<Option<Fork>, StoreError> {
+        let Some(reported) = self.ledger.reported(recorded.generation)? else { return Ok(None) };
+        let written = self.ledger.batches(recorded.generation)?.unwrap_or_default();
+        let last_change = self.own.lock().of(recorded.generation).copied();
+        Ok(OwnGeneration { written, reported, last_change }.fork(recorded))
+    }
+
+    /// Records that the control log may have these positions from this store; durable afterwards.
+    pub(super) fn note_reported(&self, positions: &[Position]) -> Result<(), StoreError> {
+        let mut rows = Vec::new();
+        for position in positions {
+            if self.ledger.reported(position.generation)?.is_some_and(|reported| reported < position.batch) {
+                rows.push(reported_row(position.generation, position.batch));
+            }
+        }
+        if rows.is_empty() { Ok(()) } else { self.ledger.write(rows) }
     }
 
     /// Counts everything that a store without a folder has now as one more change; durable afterwards.
     pub(super) fn note_unfiled_state(&self, now: Timestamp) -> Result<(), StoreError> {
         let _between_batches = self.hold_batches();
-        let mut batch = WriteBatch::new();
-        for row in self.note_missed(now) {
-            batch.put(row.key, row.value.unwrap_or_default());
-        }
-        self.ledger.0.write_durably(Keyspace::Regional, batch)
+        self.ledger.write(self.note_missed(now))
     }
 
     /// Keeps a store without a folder between two batches, so that its positions and its published state agree.
@@ -130,7 +156,7 @@ impl Reached {
 
 /// Draws the ID of a generation.
 pub(super) fn random_id() -> u64 {
-    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    let (high, low) = uuid::Uuid::from_u128(crate::entropy::unrepeated_id()).as_u64_pair();
     high ^ low
 }
 
@@ -169,5 +195,23 @@ mod tests {
         let (_, third) = empty();
         third.give_up(&recorded, at(10)).unwrap();
         assert_eq!((third.missing_period(&recorded), third.in_each_generation(&recorded)), (None, backups[1].clone()));
+    }
+
+    #[test]
+    fn a_store_notices_a_position_that_was_reported_after_its_snapshot() {
+        let (_, reached) = empty();
+        let change = |time| reached.note_unfiled_state(Timestamp::from_millis(time)).unwrap();
+        change(1);
+        let own = reached.own_changes().0[0];
+        reached.note_reported(&[own]).unwrap();
+        let later = Position { batch: 3, at: Timestamp::from_millis(5), ..own };
+
+        change(10);
+        assert_eq!(reached.fork(&own).unwrap(), None);
+        assert_eq!(reached.fork(&later).unwrap(), Some(Fork::Behind));
+
+        change(11);
+        let Some(Fork::Overtaken(lost)) = reached.fork(&later).unwrap() else { unreachable!() };
+        assert_eq!(reached.missing_period(&Positions(vec![later, lost])), Some((own.at, later.at)));
     }
 }

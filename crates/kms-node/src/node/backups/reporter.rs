@@ -6,7 +6,9 @@ use super::backup_folder::BackupFolder;
 use super::positions::Reached;
 use crate::node::process::beat;
 use kms_control::ControlNode;
-use kms_core::control::{ControlBody, FormatLevel, Positions, RecoveryBody};
+use kms_core::control::{
+    ControlBody, ControlOutcome, Fork, FormatLevel, Position, Positions, RecoveryBody, ReportPositions,
+};
 use kms_core::recovery::backup_folder::has_unshared_state;
 use kms_service::{Clock, ControlLog as _, PublishedState};
 use kms_store::StoreError;
@@ -20,6 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Time between two reports.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// Longest wait for the newest control state.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 /// Time between two checks whether a report has arrived.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
@@ -71,6 +75,18 @@ impl Reporter {
         shutdown.run_until_cancelled(rounds).await;
     }
 
+    /// Records a clean stop: the end of the folder's generation in the store, and the last changes in the control log. Each
+    /// takes at most `deadline`.
+    pub(crate) async fn finish(&self, deadline: Duration) {
+        if let Some(folder) = self.folder.clone() {
+            let noted = tokio::time::timeout(deadline, spawn_blocking(move || folder.note_clean_stop())).await;
+            if !matches!(noted, Ok(Ok(Ok(())))) {
+                tracing::warn!("the end of the backup folder's generation was not recorded");
+            }
+        }
+        self.report_now(deadline).await;
+    }
+
     /// Reports the last changes at once, and waits until the control log has them, at most for `deadline`.
     pub(crate) async fn report_now(&self, deadline: Duration) {
         let reported = async {
@@ -96,7 +112,7 @@ impl Reporter {
     async fn report(self: &Arc<Self>, control: &ControlNode, now: Timestamp) -> anyhow::Result<()> {
         let needs_first = self.needs_first_position();
         if !needs_first && !self.has_unreported() {
-            return Ok(());
+            return self.end_forks(control).await;
         }
 
         let reporter = Arc::clone(self);
@@ -108,10 +124,38 @@ impl Reporter {
         });
         let own = own.await??;
 
+        // After a snapshot, the report could replace a position that this node has not seen yet.
+        control.read_barrier(BARRIER_DEADLINE).await?;
+        self.end_forks(control).await?;
+
         if let Some(report) = self.recorded().report(&own, |position| self.reached.includes(position)) {
-            control.propose(ControlBody::Recovery(RecoveryBody::ReportPositions(report))).await?;
+            self.note_reported(own.0).await?;
+            propose(control, report).await?;
         }
         Ok(())
+    }
+
+    /// Ends each generation that was continued after the snapshot from which this node runs, and keeps its loss on record.
+    async fn end_forks(self: &Arc<Self>, control: &ControlNode) -> anyhow::Result<()> {
+        for position in self.recorded().0 {
+            let Some(fork) = self.reached.fork(&position)? else { continue };
+
+            self.reached.end_unfiled(|generation| generation == position.generation);
+            if let Some(folder) = self.folder.clone() {
+                spawn_blocking(move || folder.end_generation(position.generation)).await?;
+            }
+
+            if let Fork::Overtaken(lost) = fork {
+                propose(control, ReportPositions { reached: vec![lost], ..ReportPositions::default() }).await?;
+                self.note_reported(vec![position]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn note_reported(&self, positions: Vec<Position>) -> anyhow::Result<()> {
+        let reached = Arc::clone(&self.reached);
+        Ok(spawn_blocking(move || reached.note_reported(&positions)).await??)
     }
 
     fn recorded(&self) -> Positions {
@@ -151,5 +195,12 @@ impl Reporter {
                 self.reached.own_changes()
             }
         }
+    }
+}
+
+async fn propose(control: &ControlNode, report: ReportPositions) -> anyhow::Result<()> {
+    match control.propose(ControlBody::Recovery(RecoveryBody::ReportPositions(report))).await?.outcome {
+        ControlOutcome::Done => Ok(()),
+        ControlOutcome::Refused(refusal) => anyhow::bail!("{refusal}"),
     }
 }

@@ -46,7 +46,7 @@ impl Running {
             tracing::warn!("some requests did not end in time");
         }
         if !has_failed {
-            self.reporter.report_now(REPORT_DEADLINE).await;
+            self.reporter.finish(REPORT_DEADLINE).await;
         }
         control.resign().await;
         let rest = async {

@@ -12,6 +12,16 @@ use std::time::Duration;
 /// At most an append and the positions before and after it wait for the thread.
 const REQUESTS_MAX: usize = 4;
 
+/// The error for a file that is longer than this node has made it.
+#[derive(Debug, thiserror::Error)]
+#[error("the file of changes has grown without this node, as after a return to a snapshot")]
+struct Grown;
+
+/// Returns whether an append has failed because the file has bytes that this node has not written.
+pub(super) fn has_grown(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Grown>())
+}
+
 enum Request {
     Append(Vec<u8>),
     Stored { batches: u64 },
@@ -92,7 +102,13 @@ struct OpenFile {
 impl OpenFile {
     /// An open file accepts writes after it has been deleted, or another volume has been mounted over its folder.
     fn check(&self) -> io::Result<()> {
-        let (open, named) = (self.file.metadata()?, std::fs::metadata(&self.path)?);
+        let open = self.file.metadata()?;
+        // Only opening a file makes an NFS client ask its server. Its cached length may be that of a snapshot.
+        let named = File::open(&self.path)?.metadata()?;
+
+        if named.len() > self.length {
+            return Err(io::Error::other(Grown));
+        }
         if (open.dev(), open.ino(), self.length) != (named.dev(), named.ino(), named.len()) {
             return Err(io::Error::other("the file of changes was replaced or changed by another program"));
         }
@@ -115,6 +131,8 @@ impl Volume for OpenFile {
     }
 
     fn stored(&mut self, batches: u64) -> io::Result<()> {
+        // After a snapshot, this position would hide the later batches.
+        self.check()?;
         self.is_synced = false;
         self.file.write_all_at(&Position { batches, intact: self.length }.encode(), 0)
     }
@@ -153,6 +171,23 @@ mod tests {
         std::fs::write(&path, &earlier).unwrap();
         appender.append(b"two".to_vec(), PATIENT).unwrap_err();
         assert_eq!(std::fs::read(&path).unwrap(), earlier);
+    }
+
+    #[test]
+    fn neither_a_record_nor_a_position_overwrites_a_file_that_has_grown() {
+        let directory = tempfile::tempdir().unwrap();
+        for has_position_pending in [false, true] {
+            let path = directory.path().join(has_position_pending.to_string());
+            let appender = Appender::create(&path, 1, b"start").unwrap();
+            let later = [Position { batches: 9, intact: 31 }.encode().as_slice(), b"startlater"].concat();
+            std::fs::write(&path, &later).unwrap();
+
+            if has_position_pending {
+                appender.stored(2);
+            }
+            assert!(has_grown(&appender.append(b"two".to_vec(), PATIENT).unwrap_err()));
+            assert_eq!(std::fs::read(&path).unwrap(), later);
+        }
     }
 
     struct Hanging(Receiver<()>);

@@ -37,6 +37,8 @@ pub(super) struct Inspector {
     runtime: Handle,
     headers: BTreeMap<Generation, BackupHeader>,
     last_pass: Option<LastPass>,
+    /// Whether this run has seen the Region's own folder, and lacked nothing of it. The files that showed it are pruned in time.
+    has_seen_folder: bool,
 }
 
 /// A pass, by the generations that it has read and whether it was certain.
@@ -63,6 +65,7 @@ impl Inspector {
             runtime: Handle::current(),
             headers: BTreeMap::new(),
             last_pass: None,
+            has_seen_folder: false,
         }
     }
 
@@ -86,15 +89,15 @@ impl Inspector {
         let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
         let before = folder.health.borrow().clone();
         let (ledger, authorities) = (folder.ledger(), installation::authorities(&source.tls));
-        let survey = Survey::take(files, ledger, folder.open_generation())?;
+        let survey = Survey::take(files, ledger, folder.open_file())?;
+
+        let mut present = before.generation;
+        if let Some(continued) = present.take_if(|present| self.was_continued(files, &survey, *present)) {
+            folder.end_generation(continued.id);
+        }
+
         let control = source.control.state();
-        let history = History {
-            region: &files.region,
-            control: &control,
-            ledger,
-            present: before.generation,
-            authorities: &authorities,
-        };
+        let history = History { region: &files.region, control: &control, ledger, present, authorities: &authorities };
         let (mut found, mut mergeable) =
             (Found { read_fault: survey.read_fault(files), ..Found::default() }, BTreeMap::new());
         for (generation, bytes) in survey.lacking() {
@@ -125,6 +128,10 @@ impl Inspector {
         drop(control);
         if before.surveys == 0 {
             self.check_same_folder(&survey)?;
+            // The first folder of a new Region has no earlier files.
+            self.has_seen_folder = !folder.health.borrow().evidence.is_suspect
+                && ledger.last_written()?.is_none()
+                && folder.published.read(|regional, _| regional.key_count() == 0);
         }
         if before.found.read_fault != found.read_fault {
             self.last_pass = None;
@@ -141,15 +148,30 @@ impl Inspector {
         Ok((survey, mergeable))
     }
 
+    /// Returns whether the folder shows that this node has returned to a snapshot with memory. Only the node itself adds to
+    /// its `present` generation or ends it. A clone does neither.
+    fn was_continued(&mut self, files: &RegionFiles, survey: &Survey, present: Generation) -> bool {
+        survey.0.iter().filter(|entry| entry.standing != Standing::Written).any(|entry| {
+            let generation = entry.file.generation;
+            generation == present
+                || generation > present
+                    && self.header(files, survey, generation).is_some_and(|header| header.succeeds == present.id)
+        })
+    }
+
     fn evidence(&mut self, files: &RegionFiles, survey: &Survey, found: &Found) -> FolderEvidence {
         let Health { generation: present, has_merged, .. } = *self.folder.health.borrow();
         let all = survey.0.iter().map(|it| it.file.generation);
         let mut earlier = all
             .filter(|it| Some(*it) != present && !found.foreign.contains(it) && !found.of_later_cluster.contains(it));
-        let has_earlier_files =
-            has_merged || earlier.any(|it| self.header(files, survey, it).is_some_and(|it| !it.is_partial));
+        let has_earlier_files = self.has_seen_folder
+            || has_merged
+            || earlier.any(|it| self.header(files, survey, it).is_some_and(|it| !it.is_partial));
         let unmerged = [found.unrestored.as_slice(), &found.of_lost_cluster].concat();
-        FolderEvidence { has_unmerged_files: !self.are_given_up(files, survey, &unmerged), has_earlier_files }
+        let has_unmerged_files = !self.are_given_up(files, survey, &unmerged);
+
+        self.has_seen_folder = has_earlier_files && !has_unmerged_files;
+        FolderEvidence { has_unmerged_files, has_earlier_files }
     }
 
     /// Returns whether an earlier store has gone on without these generations, at their present length or a greater one.

@@ -2,26 +2,30 @@
 //!
 //! A start, a fault and the regular interval have the same remedy: a new file of changes, and a full backup of the state
 //! at which that file begins. A start or a fault also begins a new generation, so that no two copies of a store ever
-//! write the same file.
+//! write the same file. The return to a snapshot with memory counts as a fault.
 
 use super::changes_file::Appender;
 use super::inspector::Inspector;
+use super::pruning::prune;
 use super::recorder::Recorder;
 use super::survey::{Standing, Survey};
 use super::{BackupFolder, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
 use crate::node::backups::installation;
+use crate::node::backups::ledger::{batches_key, receipt_row, reported_row};
 use crate::node::backups::positions::random_id;
+use crate::node::backups::receipt::Receipt;
 use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
-use kms_backup::{FolderFile, Generation, Kind, RegionFiles};
+use kms_backup::{FolderFile, Generation, Kind, Position, RegionFiles};
 use kms_core::control::FormatLevel;
 use kms_core::recovery::backup::{Coverage, Reach};
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
+use kms_proto::regional_codec::Row;
 use kms_types::RegionName;
 use std::collections::BTreeSet;
 use std::io;
@@ -53,14 +57,14 @@ struct Keeper {
     inspector: Inspector,
     shutdown: CancellationToken,
     runtime: Handle,
-    /// The ID of the next new generation. Failed attempts share it, because each ID leaves a row in the store.
-    next_id: u64,
     /// The authorities in force at the last check.
     authorities: Vec<u64>,
     /// The Regions of the cluster at the last check.
     regions: BTreeSet<RegionName>,
     /// [`BackupHeader::follows`] of the next file.
     follows: u64,
+    /// [`BackupHeader::succeeds`] of the next file.
+    succeeds: u64,
     /// The full backup of the open file of changes.
     full: Option<Full>,
 }
@@ -103,10 +107,10 @@ pub(crate) fn start(
         source,
         shutdown,
         runtime: Handle::current(),
-        next_id: random_id(),
         authorities: Vec::new(),
         regions: BTreeSet::new(),
         follows: 0,
+        succeeds: 0,
         full: None,
     };
     std::thread::Builder::new().name("backup-keeper".into()).spawn(move || {
@@ -133,14 +137,15 @@ impl Keeper {
         let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
             self.follow_installation();
-            let written = self.folder.open_generation();
+            let written = self.folder.checked_recorder().as_ref().map(|open| open.file);
             match self.inspector.inspect(&self.files) {
                 // The survey took the open file for this store's own, and the file has failed since.
-                Ok(_) if written != self.folder.open_generation() => continue,
-                Err(error) => self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}")),
+                Ok(_) if written != self.folder.open_file() => continue,
+                Err(error) => self.folder.fail(&mut self.folder.recorder.lock(), &error),
                 Ok(survey) if Instant::now() >= not_before && self.is_due() => {
                     let began = Instant::now();
-                    let pause = if self.renew(&survey) { Duration::ZERO } else { backoff.max(began.elapsed()) };
+                    let pause =
+                        if self.renew(&survey, written) { Duration::ZERO } else { backoff.max(began.elapsed()) };
                     backoff = (pause * 2).clamp(PAUSE, PAUSE_MAX);
                     not_before = Instant::now() + pause.min(self.folder.config.full_interval);
                 }
@@ -190,11 +195,11 @@ impl Keeper {
     }
 
     /// Begins a file of changes and writes its full backup. Returns `false` if that backup failed.
-    fn renew(&mut self, before: &Survey) -> bool {
-        let Opened { changes, mut snapshot, positions, survey } = match self.open(before) {
+    fn renew(&mut self, before: &Survey, written: Option<FolderFile>) -> bool {
+        let Opened { changes, mut snapshot, positions, survey } = match self.open(before, written) {
             Ok(opened) => opened,
             Err(error) => {
-                self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}"));
+                self.folder.fail(&mut self.folder.recorder.lock(), &error);
                 return true;
             }
         };
@@ -226,10 +231,8 @@ impl Keeper {
         }
         self.folder.leave(&Phase::CatchingUp, Phase::Current);
         tracing::info!(file = self.files.name(file), "full backup written to the backup folder");
-        let removed = removable.into_iter().try_for_each(|file| match std::fs::remove_file(self.files.path(file)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            other => other,
-        });
+
+        let removed = prune(&self.files, self.folder.ledger(), self.folder.open_file(), &removable);
         if let Err(error) = &removed {
             tracing::warn!(%error, "old files could not be removed from the backup folder");
         }
@@ -237,14 +240,15 @@ impl Keeper {
         true
     }
 
-    /// Lets the regional writer continue in a new file.
-    fn open(&mut self, before: &Survey) -> anyhow::Result<Opened> {
+    /// Lets the regional writer continue in a new file. `written` was the open file during the survey.
+    fn open(&mut self, before: &Survey, written: Option<FolderFile>) -> anyhow::Result<Opened> {
         let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
         self.files.remove_unfinished()?;
         let needs_full = folder.needs_full.swap(false, Ordering::AcqRel);
         let header = backup_file::header(&source, &folder.recipient);
         let is_stamped = header.signing_key_id.is_some();
-        let recorder = folder.recorder.lock();
+
+        let mut recorder = folder.recorder.lock();
         let open = recorder.as_ref().filter(|it| it.is_stamped == is_stamped).map(|it| (it.file, it.bytes));
         // Failed full backups must not fill the folder with files of changes.
         if let Some((file, _)) =
@@ -252,30 +256,27 @@ impl Keeper {
         {
             return Ok(self.state_at(file, before.clone()));
         }
+        if let Some(recorder) = recorder.as_mut().filter(|recorder| recorder.is_stamped) {
+            recorder.append_mark(header.origin.taken_at, folder.deadline)?;
+        }
         drop(recorder);
+
         // Without stamps a restore tells stores apart by their generations, so a store continues its own.
         let last =
             before.0.last().filter(|last| !is_stamped && last.standing == Standing::Written).map(|last| last.file);
         let continued = if is_stamped { open.map(|(file, _)| file) } else { last };
         let file = match continued {
             Some(last) => FolderFile { number: last.number.saturating_add(1), kind: Kind::Changes, ..last },
-            None => {
-                let number = before.0.last().map_or(1, |last| last.file.generation.number.saturating_add(1));
-                self.follows = self.newest_generation(before)?;
-                FolderFile { generation: Generation { number, id: self.next_id }, number: 1, kind: Kind::Changes }
-            }
+            None => FolderFile { generation: self.next_generation(before)?, number: 1, kind: Kind::Changes },
         };
         let (generation, ledger) = (file.generation, folder.ledger());
-        let batches = ledger.batches(generation.id)?;
-        if batches.is_none() {
-            ledger.set_batches(generation, 0)?;
-        }
         let (sealer, start) = self.signed_start(self.marked(header), before)?;
-        let appender = Appender::create(&self.files.path(file), batches.unwrap_or_default(), &start)?;
-        self.next_id = random_id();
-        ledger.set_last_written(generation)?;
+        let (appender, end) = self.create_changes(file, &start, is_stamped)?;
 
         let mut recorder = folder.recorder.lock();
+        // Otherwise the survey may be wrong about that file, and its generation has ended.
+        anyhow::ensure!(recorder.is_some() || written.is_none(), "the previous file of changes has failed");
+        let previous = recorder.as_ref().map(|previous| (previous.file, previous.end.length));
         // Counts as a batch, because the full backup may have changes that no batch in the folder has.
         let batches = ledger.batches(generation.id)?.unwrap_or_default() + 1;
         ledger.set_batches(generation, batches)?;
@@ -292,8 +293,11 @@ impl Keeper {
             sealer,
             appender,
             bytes: 0,
+            end,
             last_append,
         });
+        folder.reached.end_unfiled(|_| true);
+
         folder.update(|health| {
             match health.phase {
                 Phase::Current if health.generation == Some(generation) => {}
@@ -305,11 +309,52 @@ impl Keeper {
         });
         let mut opened = self.state_at(file, before.clone());
         drop(recorder);
-        // The previous file of changes has its final length only now.
-        for entry in opened.survey.0.iter_mut().filter(|entry| Some(entry.file) == open.map(|(file, _)| file)) {
-            entry.bytes = std::fs::metadata(self.files.path(entry.file))?.len();
+
+        // The state covers the previous file as far as this node has written it, whatever its length in the folder.
+        if let Some((file, length)) = previous
+            && let Some(entry) = opened.survey.0.iter_mut().find(|entry| entry.file == file)
+        {
+            entry.bytes = length;
         }
         Ok(opened)
+    }
+
+    /// Names a new generation, and notes for its headers which ones it follows and succeeds.
+    fn next_generation(&mut self, survey: &Survey) -> anyhow::Result<Generation> {
+        let ended = self.folder.health.borrow().generation.map(|generation| generation.id);
+        self.succeeds = ended.or(self.folder.ledger().last_ended()?).unwrap_or_default();
+        self.follows = self.newest_generation(survey)?;
+
+        let number = survey.0.last().map_or(1, |last| last.file.generation.number.saturating_add(1));
+        Ok(Generation { number, id: random_id() })
+    }
+
+    /// Creates a file of changes. The store gets its rows first, so that it knows the file after a crash.
+    fn create_changes(&self, file: FolderFile, start: &[u8], is_stamped: bool) -> anyhow::Result<(Appender, Receipt)> {
+        let ledger = self.folder.ledger();
+        let id = file.generation.id;
+        let batches = ledger.batches(id)?;
+        let end = Receipt { length: Position::BYTES, tail: 0 }.after(start);
+
+        let mut rows = vec![receipt_row(file, Some(end))];
+        if batches.is_none() {
+            rows.push(Row { key: batches_key(id), value: Some(0_u64.to_be_bytes().to_vec()) });
+            // After a rollback, an earlier version continues a generation without stamps, and keeps no receipts.
+            if is_stamped {
+                rows.push(reported_row(id, 0));
+            }
+        }
+        ledger.write(rows.clone())?;
+
+        let path = self.files.path(file);
+        let created = Appender::create(&path, batches.unwrap_or_default(), start);
+        if created.is_err() && !path.exists() {
+            // A full volume causes an attempt every second.
+            ledger.write(rows.into_iter().map(|row| Row { value: None, ..row }))?;
+        }
+        let appender = created?;
+        ledger.set_last_written(file.generation)?;
+        Ok((appender, end))
     }
 
     /// Takes the present state. The caller holds the recorder, so that no batch is in progress.
@@ -329,12 +374,16 @@ impl Keeper {
         Ok(0)
     }
 
-    /// Adds to a header which generation the file follows, once every member can read that.
-    fn marked(&self, header: BackupHeader) -> BackupHeader {
-        if self.source.control.state().format_level() < FormatLevel::EVIDENCE {
-            return header;
+    /// Adds to a header which generations the file follows and succeeds, once every member can read that.
+    fn marked(&self, mut header: BackupHeader) -> BackupHeader {
+        let level = self.source.control.state().format_level();
+        if level >= FormatLevel::EVIDENCE {
+            header.follows = self.follows;
         }
-        BackupHeader { follows: self.follows, ..header }
+        if level >= FormatLevel::STABLE {
+            header.succeeds = self.succeeds;
+        }
+        header
     }
 
     /// Returns the header of a file of changes, and its first record with the Region's signature.
@@ -355,10 +404,13 @@ impl Keeper {
 
     /// Returns the length of the file.
     fn write_full(&self, file: FolderFile, snapshot: Snapshot) -> anyhow::Result<u64> {
-        let (mut new, mut buffer, mut length) = (NewFile::create(&self.files.path(file))?, Vec::new(), 0);
+        let mut new = NewFile::create(&self.files.path(file))?;
+        let mut buffer = Vec::new();
+        let mut end = Receipt::default();
+
         let sink = async |bytes: &[u8], _keys| {
             anyhow::ensure!(!self.shutdown.is_cancelled(), "the node stops");
-            length += bytes.len() as u64;
+            end = end.after(bytes);
             buffer.extend_from_slice(bytes);
             if buffer.len() >= WRITE_BYTES {
                 new.write(&buffer)?;
@@ -368,7 +420,9 @@ impl Keeper {
         };
         self.runtime.block_on(snapshot.write(&self.source, &self.folder.recipient, sink))?;
         new.write(&buffer)?;
+
+        self.folder.ledger().write([receipt_row(file, Some(end))])?;
         new.finish()?;
-        Ok(length)
+        Ok(end.length)
     }
 }

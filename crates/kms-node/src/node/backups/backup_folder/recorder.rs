@@ -2,7 +2,8 @@
 
 use super::BackupFolder;
 use super::changes_file::Appender;
-use crate::node::backups::ledger::batches_key;
+use crate::node::backups::ledger::{batches_key, receipt_row};
+use crate::node::backups::receipt::Receipt;
 use crate::node::process::system::SystemEntropy;
 use crate::signatures::RegionSigner;
 use kms_backup::FolderFile;
@@ -35,8 +36,19 @@ pub(super) struct Recorder {
     pub(super) batches: u64,
     pub(super) sealer: BackupSealer,
     pub(super) appender: Appender,
+    /// The length of the records of changes.
     pub(super) bytes: u64,
+    pub(super) end: Receipt,
     pub(super) last_append: Instant,
+}
+
+impl Recorder {
+    /// Lengthens the file without a change. A node from an earlier snapshot can then no longer append to it.
+    pub(super) fn append_mark(&mut self, at: Timestamp, deadline: Duration) -> anyhow::Result<()> {
+        let mut records = Records { recorder: self, at, bytes: Vec::new() };
+        records.add(&FolderChange::Probe, &[])?;
+        records.append(deadline)
+    }
 }
 
 /// The folder during one batch of the regional writer.
@@ -58,7 +70,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Makes the changes durable in the folder, before the store has them. `state` includes them, and
-    /// `corrections` has the positions of those that no caller has made. Returns a row that the
+    /// `corrections` has the positions of those that no caller has made. Returns the rows that the
     /// store must get together with the changes.
     pub(crate) fn record(
         &mut self,
@@ -67,9 +79,10 @@ impl<'a> Batch<'a> {
         corrections: &BTreeSet<usize>,
         state: &RegionalState,
         adds_material: bool,
-    ) -> Option<Row> {
+    ) -> Vec<Row> {
         let unwritten = std::mem::take(&mut *self.folder.unwritten.lock());
-        let recorder = self.recorder.as_mut()?;
+        let Some(recorder) = self.recorder.as_mut() else { return Vec::new() };
+
         let mut records = Records { recorder, at, bytes: Vec::new() };
         let written = records.add_regional(changes, corrections, state).and_then(|()| {
             records.add_shared(self.folder, unwritten.shared.into_values())?;
@@ -84,13 +97,17 @@ impl<'a> Batch<'a> {
             records.append(self.folder.deadline)
         });
         if let Err(error) = written {
-            self.folder.fail(&mut self.recorder, format!("{error:#}"));
-            return None;
+            self.folder.fail(&mut self.recorder, &error);
+            return Vec::new();
         }
-        self.is_counted.then(|| {
-            recorder.batches += 1;
-            Row { key: batches_key(recorder.file.generation.id), value: Some(recorder.batches.to_be_bytes().to_vec()) }
-        })
+        if !self.is_counted {
+            return Vec::new();
+        }
+
+        recorder.batches += 1;
+        let counted =
+            Row { key: batches_key(recorder.file.generation.id), value: Some(recorder.batches.to_be_bytes().to_vec()) };
+        vec![counted, receipt_row(recorder.file, Some(recorder.end))]
     }
 
     /// Advances the Region's position, after [`Self::record`] of a batch in which a caller has changed something. Returns the
@@ -214,6 +231,7 @@ impl Records<'_> {
         let Self { recorder, bytes, .. } = self;
         if !bytes.is_empty() || recorder.last_append.elapsed() >= CHECK_AFTER {
             recorder.bytes += bytes.len() as u64;
+            recorder.end = recorder.end.after(&bytes);
             recorder.appender.append(bytes, deadline)?;
             recorder.last_append = Instant::now();
         }

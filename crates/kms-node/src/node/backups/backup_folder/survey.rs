@@ -1,6 +1,7 @@
-//! Compares the files in the folder with the [`Ledger`]. It reads names, sizes and headers only.
+//! Compares the files in the folder with the [`Ledger`]. It reads names, sizes, and the beginning and end of files.
 
 use crate::node::backups::ledger::Ledger;
+use crate::node::backups::receipt::Contents;
 use kms_backup::{FolderFile, Generation, Kind, Position, ReadError, RegionFiles, read_header};
 use kms_proto::backup_codec::BackupHeader;
 use kms_types::Timestamp;
@@ -35,12 +36,11 @@ pub(super) struct Entry {
 pub(super) struct Survey(pub(super) Vec<Entry>);
 
 impl Survey {
-    /// Lists the folder. `own` is the generation that this run of the node writes. Blocks for as long as the volume does.
-    pub(super) fn take(files: &RegionFiles, ledger: &Ledger, own: Option<Generation>) -> anyhow::Result<Self> {
+    /// Lists the folder. `open` is the file to which the node is appending. Blocks for as long as the volume does.
+    pub(super) fn take(files: &RegionFiles, ledger: &Ledger, open: Option<FolderFile>) -> anyhow::Result<Self> {
         let (listed, mut entries, mut restored_at) = (files.list()?, Vec::new(), None);
         for generation in listed.chunk_by(|a, b| a.generation == b.generation).rev() {
-            let is_written = generation.first().is_some_and(|file| Some(file.generation) == own)
-                || is_written(files, ledger, generation)?;
+            let is_written = is_written(files, ledger, generation, open)?;
             let mut marked_at = None;
             for &file in generation.iter().rev() {
                 let metadata = std::fs::metadata(files.path(file))?;
@@ -113,11 +113,38 @@ impl Survey {
     }
 }
 
-/// Returns whether this store has begun a generation, and has every batch in its files.
-fn is_written(files: &RegionFiles, ledger: &Ledger, generation: &[FolderFile]) -> anyhow::Result<bool> {
-    let Some(stored) = generation.first().map(|file| ledger.batches(file.generation.id)).transpose()?.flatten() else {
-        return Ok(false);
-    };
+/// Compares a file of a generation that this store has begun with its receipt.
+pub(super) fn contents(files: &RegionFiles, ledger: &Ledger, file: FolderFile) -> anyhow::Result<Contents> {
+    let has_receipts = ledger.reported(file.generation.id)?.is_some();
+    if !has_receipts {
+        return Ok(Contents::Same);
+    }
+    match ledger.receipt(file)? {
+        Some(receipt) => Ok(receipt.compare(&files.path(file), file.kind)?),
+        None => Ok(Contents::Other),
+    }
+}
+
+/// Returns whether this store has begun a generation, and no file of it shows a change that the store lacks.
+fn is_written(
+    files: &RegionFiles,
+    ledger: &Ledger,
+    generation: &[FolderFile],
+    open: Option<FolderFile>,
+) -> anyhow::Result<bool> {
+    let Some(first) = generation.first() else { return Ok(false) };
+    let Some(stored) = ledger.batches(first.generation.id)? else { return Ok(false) };
+
+    // The open file changes meanwhile. Its appender checks it before each write.
+    for &file in generation.iter().filter(|file| file.kind == Kind::Changes && Some(**file) != open) {
+        if contents(files, ledger, file)? == Contents::Other {
+            return Ok(false);
+        }
+    }
+    if open.is_some_and(|open| open.generation == first.generation) {
+        return Ok(true);
+    }
+
     // The file before the last one gets changes until the node has switched over.
     for file in generation.iter().rev().filter(|file| file.kind == Kind::Changes).take(2) {
         match Position::read(&mut File::open(files.path(*file))?) {

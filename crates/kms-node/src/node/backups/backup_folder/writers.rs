@@ -29,7 +29,7 @@ pub(super) struct History<'a> {
     pub(super) region: &'a RegionName,
     pub(super) control: &'a ControlState,
     pub(super) ledger: &'a Ledger,
-    /// The generation that this run of the node has begun last.
+    /// The generation that this run of the node has begun last, unless the node has returned to a snapshot since.
     pub(super) present: Option<Generation>,
     /// The authorities in force.
     pub(super) authorities: &'a [u64],
