@@ -129,7 +129,7 @@ impl Restore<'_> {
             self.service.submit(next).await?.map_err(|refusal| KmsError::service(refusal.to_string()))?;
             body = plan().1;
         }
-        Ok(reports)
+        Ok(reports.into_iter().map(|report| KeyReport { is_changed: true, ..report }).collect())
     }
 
     /// Takes every step for a key. The report has an obstacle unless the key needs nothing more from this backup. It is
@@ -159,6 +159,8 @@ impl Restore<'_> {
             if let Err(refusal) = self.take(details, offered, self.complete(next, offered, materials)?).await? {
                 return Ok(KeyReport { obstacle: Some(Obstacle::Refused(refusal)), ..report });
             }
+            report.is_changed = true;
+
             let left = self.plan(offered);
             (report.obstacle, report.lacks_material) = (left.report.obstacle, left.report.lacks_material);
             report.imports_left_out = left.report.imports_left_out;

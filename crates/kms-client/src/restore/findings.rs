@@ -45,7 +45,7 @@ pub struct Findings {
     pub outdated: Names,
     /// Keys that a residency rule keeps away, with the rule.
     pub forbidden: BTreeMap<String, String>,
-    /// Keys and shared items that do not return although the backup has them, with the reason.
+    /// Keys and shared items that do not return completely, with the reason.
     pub obstacles: BTreeMap<String, String>,
     /// Aliases that return.
     pub aliases: Names,
@@ -80,14 +80,14 @@ impl Findings {
     /// Adds the answer about a key, or about a part of one.
     fn add_key(&mut self, mut key: RestoredKey) {
         let (fate, key_id) = (key.fate(), key.key_id);
+        if key.has_steps {
+            self.to_send.insert(key_id.clone());
+        }
         if !key.residency_rule.is_empty() {
             let rule = key.residency_rule;
             self.obstacles.insert(key_id.clone(), format!("the residency rule {rule} does not allow it here"));
             self.forbidden.insert(key_id, rule);
             return;
-        }
-        if key.has_steps {
-            self.to_send.insert(key_id.clone());
         }
         if !key.obstacle.is_empty() {
             self.obstacles.insert(key_id.clone(), key.obstacle);
@@ -157,6 +157,16 @@ impl Findings {
         }
     }
 
+    /// Returns whether a key with an obstacle changes nevertheless, as when it gets a revocation but not a refused version.
+    pub fn is_restored_in_part(&self, name: &str) -> bool {
+        self.to_send.contains(name)
+    }
+
+    /// Returns the words for how much of something with an obstacle returns.
+    pub fn extent(&self, name: &str) -> &'static str {
+        if self.is_restored_in_part(name) { "restored only in part" } else { "not restored" }
+    }
+
     /// Returns the users, roles, access keys and residency rules with this fate.
     pub fn items(&self, fate: ItemFate) -> impl Iterator<Item = &String> {
         self.shared.get(&fate).into_iter().flatten()
@@ -218,6 +228,7 @@ mod tests {
             let mut plan = Findings::default();
             plan.add_key(RestoredKey { has_steps, replaces: true, enables: true, materials: 1, ..key });
             assert_eq!((plan.has_work(), plan.enabled.contains("key"), plan.materials), (has_steps, has_steps, 0));
+            assert_eq!(plan.extent("key") == "not restored", !has_steps);
         }
     }
 

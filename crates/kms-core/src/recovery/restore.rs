@@ -10,6 +10,7 @@ mod addition;
 mod diverged;
 mod imports;
 mod key_set;
+mod own_keys;
 mod report;
 mod rows;
 mod settings;
@@ -20,6 +21,7 @@ mod step;
 pub use super::legacy::{Answer, Preference, ReplicaName, Stamping};
 pub(crate) use addition::{Addition, Offered};
 pub use diverged::LostChanges;
+pub use own_keys::OwnKeys;
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
 pub use source::{Batch, FolderMerge, Replay, Source, keep_latest};
@@ -46,7 +48,8 @@ pub struct Terms {
     pub is_certain: bool,
     /// Whether the cluster was created again after a total loss.
     pub new_cluster: bool,
-    /// Whether the cluster was restored from another lost cluster before. The times of the two cannot be compared.
+    /// Whether the cluster has another history than the source: its own, or that of another lost cluster. The times of the two
+    /// cannot be compared.
     pub is_second_cluster: bool,
     /// Whether the source names its certificate authorities, and the cluster trusts none of them.
     pub has_other_authority: bool,
@@ -181,14 +184,17 @@ impl Restorer {
             Ok(Some(key)) => {
                 self.plan_translated(&Offer { key: &key, ..*offer }, &self.translated(&key, present), present)
             }
-            Err(question) => {
-                KeyPlan { report: KeyReport { obstacle: Some(question), ..KeyReport::new(saved.0.key_id) }, step: None }
-            }
+            Err(question) => KeyPlan { report: KeyReport::refused(saved.0.key_id, question), step: None },
         }
     }
 
     fn plan_translated(&self, offer: &Offer<'_>, saved: &(KeyRecord, KeyStamps), present: &Present<'_>) -> KeyPlan {
         let (key, mut report) = (offer.key, KeyReport::new(saved.0.key_id));
+        // A second cluster's key may share nothing but its ID with the existing one.
+        if self.terms.is_second_cluster && is_unrelated(key, present) {
+            return KeyPlan { report: KeyReport::refused(report.key_id, Obstacle::OtherKey), step: None };
+        }
+
         let step = match key.record.is_multi_region() {
             true if self.terms.keys_only => None,
             true if !self.terms.is_certain => {
@@ -260,4 +266,12 @@ impl Restorer {
             (true, Some(_)) => self.epochs.range(..=epoch).next_back().map_or(NameEpoch::FIRST, |(_, here)| *here),
         }
     }
+}
+
+/// Returns whether the Region has versions of a key, and a source has none of them.
+fn is_unrelated(key: &KeyBackup, present: &Present<'_>) -> bool {
+    present.regional.key(&key.record.key_id).is_some_and(|existing| {
+        let is_shared = key.record.materials.iter().any(|version| existing.material(&version.material_id).is_some());
+        !existing.materials.is_empty() && !is_shared
+    })
 }

@@ -2,6 +2,7 @@
 
 mod making;
 mod messages;
+mod other_cluster;
 mod restoring;
 
 use super::recording::Call;

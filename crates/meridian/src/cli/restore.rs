@@ -87,8 +87,8 @@ pub(crate) struct RestoreArgs {
     /// If the folder has files of several clusters of this name: the one to restore. The command lists their IDs.
     #[arg(long, value_name = "ID", conflicts_with = "verify")]
     source_cluster: Option<ShortKeyId>,
-    /// Merge this backup although the cluster was restored from another lost cluster. The later change of each key wins,
-    /// and users and roles are only added.
+    /// Merge this backup although the cluster has another history. Keys that this cluster has created stay as they are. For
+    /// other keys the later change wins, and users and roles are only added.
     #[arg(long, requires = "new_cluster")]
     second_cluster: bool,
     /// Do not ask for confirmation.
@@ -151,9 +151,11 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     if let Some((name, reason)) = report.obstacles.first_key_value() {
         let others = Some(report.obstacles.len() - 1).filter(|more| *more > 0);
         let others = others.map(|more| format!(" (and {more} more)")).unwrap_or_default();
-        return Err(
-            Failure::failed(format!("the restore is incomplete: {name} was not restored: {reason}{others}")).into()
-        );
+        return Err(Failure::failed(format!(
+            "the restore is incomplete: {name} was {}: {reason}{others}",
+            report.extent(name)
+        ))
+        .into());
     }
     if let Some(FolderFacts { damage, locked, .. }) = &plan.folder {
         unreadable("only the readable part of the folder was restored: ", damage, locked)?;

@@ -37,6 +37,9 @@ pub enum Obstacle {
     /// The existing key and the backup are of different kinds, or share no material and the backup has no vouchers.
     #[error("the existing key has other material than the backup, and nothing shows that they are the same key")]
     OtherKey,
+    /// The source is of another cluster; see [`super::OwnKeys`].
+    #[error("this cluster has created it, so the backup of another cluster does not change it")]
+    OwnKey,
     /// The store has made the source and lacks the key, but has no record of its destruction.
     #[error(
         "this Region has removed it, and nothing shows that it was destroyed: name it with `--destroyed` to restore it"
@@ -95,6 +98,8 @@ pub struct KeyReport {
     pub fate: Fate,
     /// Why it does not return completely.
     pub obstacle: Option<Obstacle>,
+    /// Whether a restore has taken a step for it. Always `false` in a plan.
+    pub is_changed: bool,
     /// Generated material versions that are added to a key which exists in the cluster.
     pub materials: usize,
     /// Versions of imported material that return.
@@ -138,6 +143,7 @@ impl KeyReport {
             key_id,
             fate: Fate::Exists,
             obstacle: None,
+            is_changed: false,
             materials: 0,
             imports: 0,
             imports_left_out: 0,
@@ -156,6 +162,12 @@ impl KeyReport {
             was_pending_deletion: false,
             is_outdated: false,
         }
+    }
+
+    /// Returns the report of a key that stays as it is, because of an obstacle.
+    #[must_use]
+    pub fn refused(key_id: KeyId, obstacle: Obstacle) -> Self {
+        Self { obstacle: Some(obstacle), ..Self::new(key_id) }
     }
 
     /// Adds a row that the merge changes in a store.

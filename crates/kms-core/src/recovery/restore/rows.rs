@@ -139,7 +139,7 @@ impl Restorer {
         };
         report.aliases_left_out = key.aliases.iter().filter(has_other).map(|alias| alias.name.clone()).collect();
         if report.replaces && offer.consent == Consent::Withheld {
-            *report = KeyReport { obstacle: Some(Obstacle::Changed), ..KeyReport::new(record.key_id) };
+            *report = KeyReport::refused(record.key_id, Obstacle::Changed);
             return None;
         }
         if rows.is_empty() {

@@ -98,7 +98,7 @@ pub(super) fn key(report: KeyReport, has_steps: bool) -> pb::RestoredKey {
             String::new()
         },
         imports: count(report.imports),
-        has_steps,
+        has_steps: has_steps || report.is_changed,
         obstacle: report.obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
         materials: count(report.materials),
         imports_left_out: count(report.imports_left_out),

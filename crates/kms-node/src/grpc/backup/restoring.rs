@@ -1,20 +1,21 @@
 //! Keys, users, roles and residency rules that return from a backup.
 
 use super::messages::{self, Content};
-use crate::grpc::{own_entry, status};
+use super::other_cluster::{Withheld, check_history, record_step};
+use crate::grpc::status;
 use crate::node::backups::installation::{authorities, is_of_installation};
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use crate::tls::Peer;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::control::{ClusterKeys, ClusterRestore, FormatLevel, RecoveryBody};
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{Answer, Preference, Stamping, Terms};
-use kms_proto::backup_codec::{BackupHeader, decode_header, decode_shared, signed_bytes};
+use kms_proto::backup_codec::{BackupHeader, decode_header, decode_key, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
+use kms_store::StoreError;
 use kms_tls::PeerIdentity;
-use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
+use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,11 @@ pub(super) async fn plan(
     caller: Option<&Peer>,
 ) -> Result<pb::RestoreKeysResponse, Status> {
     let terms = terms(handles, request).await?;
-    let Content { keys, removals, shared } = Content::of(request)?;
+    let mut content = Content::of(request)?;
+    let withheld = Withheld::take(handles, request, &mut content);
+    withheld.check_plan(request)?;
+
+    let Content { keys, removals, shared } = content;
     if terms.new_cluster && terms.merges_operators() && caller.is_some_and(|caller| revokes(&shared, caller)) {
         // The command would lock itself out before the first key is restored.
         return Err(Status::failed_precondition(
@@ -45,7 +50,12 @@ pub(super) async fn plan(
     let keys =
         keys.iter().map(|sealed| restore.plan(sealed)).map(|plan| messages::key(plan.report, plan.step.is_some()));
     let shared = shared.iter().flat_map(|part| restore.plan_shared(part));
-    Ok(messages::response(keys.collect(), restore.plan_removals(&removals), shared, restore.needs_shared()))
+    Ok(withheld.report(messages::response(
+        keys.collect(),
+        restore.plan_removals(&removals),
+        shared,
+        restore.needs_shared(),
+    )))
 }
 
 /// Returns whether these parts of a backup revoke the caller's name or certificate.
@@ -65,71 +75,37 @@ pub(super) async fn restore(
 ) -> Result<pb::RestoreKeysResponse, Status> {
     // Off the async threads: opening the material of all keys takes a while.
     let runtime = Handle::current();
-    let restoring = spawn_blocking(move || {
-        runtime.block_on(async {
-            let terms = terms(&handles, &request).await?;
-            let is_second_cluster = terms.is_second_cluster;
-            let restore = handles.service.restore_from(terms);
-            let restored = restore_content(&restore, &request, &Content::of(&request)?, &details).await;
-            let restored = restored.map_err(|error| status::from_kms(&error))?;
-            if changed_keys(&restored).next().is_some() {
-                let noted = handles.backups.reporter.note_present_state(handles.clock.now());
-                noted.map_err(|error| Status::internal(error.to_string()))?;
-            }
-            if let Some(step) = request.cluster_restore.as_ref().filter(|_| request.new_cluster) {
-                record_step(&handles, &request, step, is_second_cluster).await?;
-            }
-            Ok(restored)
-        })
-    });
+    let restoring = spawn_blocking(move || runtime.block_on(restore_request(&handles, &request, &details)));
     restoring.await.unwrap_or_else(|error| Err(Status::internal(format!("the restore ended: {error}"))))
 }
 
-/// Records the beginning or the end of this Region's restore of a lost cluster. A second cluster does not count as the source,
-/// so that each of its backups needs the operator's word.
-async fn record_step(
+async fn restore_request(
     handles: &Handles,
     request: &pb::RestoreKeysRequest,
-    step: &pb::ClusterRestoreStep,
-    is_second_cluster: bool,
-) -> Result<(), Status> {
-    if handles.control.state().format_level() < FormatLevel::APPLICATIONS {
-        return Ok(());
-    }
-    let regions = step.regions.iter().map(|region| RegionName::parse(region)).collect::<Result<_, _>>();
-    let regions = regions.map_err(|error| Status::invalid_argument(format!("cluster_restore: {error}")))?;
-    let source = if is_second_cluster { ClusterKeys::default() } else { cluster_of(&header_of(request)?, request)? };
+    details: &AuditDetails,
+) -> Result<pb::RestoreKeysResponse, Status> {
+    let internal = |error: StoreError| Status::internal(error.to_string());
+    let header = header_of(request)?;
+    let terms = terms(handles, request).await?;
+    let is_second_cluster = terms.is_second_cluster;
 
-    let report = ClusterRestore { source, regions, is_done: step.is_done };
-    own_entry::report(handles, RecoveryBody::ReportRestore(report)).await
+    let mut content = Content::of(request)?;
+    let withheld = Withheld::take(handles, request, &mut content);
+    handles.backups.reached.ledger.adopt(&withheld.to_adopt).map_err(internal)?;
+
+    let restore = handles.service.restore_from(terms);
+    let restored = restore_content(&restore, request, &content, details).await;
+    let restored = restored.map_err(|error| status::from_kms(&error))?;
+    if changed_keys(&restored).next().is_some() {
+        handles.backups.reporter.note_present_state(handles.clock.now()).map_err(internal)?;
+    }
+
+    record_step(handles, &header, request, is_second_cluster).await?;
+    Ok(withheld.report(restored))
 }
 
 fn header_of(request: &pb::RestoreKeysRequest) -> Result<BackupHeader, Status> {
     decode_header(&request.header).map_err(|error| Status::invalid_argument(error.to_string()))
-}
-
-fn cluster_of(header: &BackupHeader, request: &pb::RestoreKeysRequest) -> Result<ClusterKeys, Status> {
-    let signer = request.signing_key_id.as_slice().try_into();
-    Ok(header.cluster(signer.map_err(|_length| Status::invalid_argument("signing_key_id must have 32 bytes"))?))
-}
-
-/// Returns whether the backup is of another cluster than the one that this cluster was restored from. Refuses such a backup
-/// unless the operator has asked for it.
-fn check_cluster(handles: &Handles, header: &BackupHeader, request: &pb::RestoreKeysRequest) -> Result<bool, Status> {
-    let state = handles.control.state();
-    let source = cluster_of(header, request)?;
-    let names_all_keys = !header.cluster_keys.0.is_empty();
-    let is_second = request.new_cluster && state.is_second_cluster(handles.service.region(), &source, names_all_keys);
-
-    if is_second && !request.second_cluster {
-        let [first, second] =
-            [state.restored_from(), source].map(|keys| keys.name().map(|name| name.to_string()).unwrap_or_default());
-        return Err(Status::failed_precondition(format!(
-            "this cluster was restored from the cluster {first}, and this backup is of the cluster {second}. If {first} was \
-             the wrong one, install the cluster again. To merge both, add --second-cluster, and read the plan"
-        )));
-    }
-    Ok(is_second)
 }
 
 async fn restore_content(
@@ -157,7 +133,11 @@ async fn restore_content(
 pub(super) fn shown(request: &pb::RestoreKeysRequest) -> Elements<'static> {
     let shown = Elements::new().number(Member::KEYS, u64::try_from(request.keys.len()).unwrap_or(u64::MAX));
     let shown = request.prefers_backup.into_iter().fold(shown, |shown, it| shown.flag(Member::PREFERS_BACKUP, it));
+    // A call that fails halfway has no answer, so only these name the keys that it may have changed.
+    let offered = request.keys.iter().take(messages::PARTS_MAX).filter_map(|sealed| decode_key(&sealed.key).ok());
+    let offered: Vec<String> = offered.map(|key| key.record.key_id.to_string()).collect();
     let named = [
+        (Member::KEY_IDS, &offered),
         (Member::DESTROYED_KEY_IDS, &request.destroyed_key_ids),
         (Member::SAME_REPLICA_KEY_IDS, &request.same_replica_key_ids),
         (Member::NEW_REPLICAS, &request.new_replicas),
@@ -167,11 +147,7 @@ pub(super) fn shown(request: &pb::RestoreKeysRequest) -> Elements<'static> {
 }
 
 fn changed_keys(response: &pb::RestoreKeysResponse) -> impl Iterator<Item = &pb::RestoredKey> {
-    let has_returned = |key: &&pb::RestoredKey| {
-        key.obstacle.is_empty()
-            && (key.materials > 0 || matches!(key.fate(), pb::KeyFate::Returns | pb::KeyFate::Completes))
-    };
-    response.keys.iter().chain(&response.removed).filter(has_returned)
+    response.keys.iter().chain(&response.removed).filter(|key| key.has_steps)
 }
 
 /// Returns what has returned or changed, for the record of the call.
@@ -219,7 +195,7 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         is_folder: request.is_folder,
         is_certain: true,
         new_cluster: request.new_cluster,
-        is_second_cluster: check_cluster(handles, &header, request)?,
+        is_second_cluster: check_history(handles, &header, request)?,
         has_other_authority: !header.authorities.is_empty() && !is_of_installation(&header, &authorities(&handles.tls)),
         landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
         keys_only: request.keys_only,

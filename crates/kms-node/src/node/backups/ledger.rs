@@ -8,6 +8,7 @@
 //!           backup/noticed/GEN      bytes of a generation for which it has held its dates
 //!           backup/awaited/GEN      bytes of a generation for which it has begun a wait
 //!           backup/second/ID        a generation that another node has begun beside this one
+//!           backup/adopted/KEY-ID   a key of another cluster that is younger than this one
 //!           backup/lacks            the start at which it became suspect of lacking changes
 //!           backup/last-merge       meridian.cluster.v1.FolderMerge
 //!           backup/last-written     ID of the last generation that it has begun
@@ -22,7 +23,7 @@ use kms_proto::cluster::v1::FolderMerge;
 use kms_proto::coverage_codec;
 use kms_proto::regional_codec::Row;
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
-use kms_types::Timestamp;
+use kms_types::{KeyId, Timestamp};
 use prost::Message as _;
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ const LAST_WRITTEN: &[u8] = b"backup/last-written";
 const LAST_ENDED: &[u8] = b"backup/last-ended";
 
 #[derive(Debug)]
-pub(super) struct Ledger(pub(super) Arc<dyn Store>);
+pub(crate) struct Ledger(pub(super) Arc<dyn Store>);
 
 /// What a Region does about changes that it lacks.
 #[derive(Clone, Copy, Debug)]
@@ -72,6 +73,10 @@ fn merged_key(file: &str) -> Vec<u8> {
 
 fn second_writer_key(generation: u64) -> Vec<u8> {
     format!("backup/second/{generation:016x}").into_bytes()
+}
+
+fn adopted_key(key_id: &KeyId) -> Vec<u8> {
+    format!("backup/adopted/{key_id}").into_bytes()
 }
 
 impl Ledger {
@@ -144,6 +149,20 @@ impl Ledger {
 
     pub(super) fn note_second_writer(&self, generation: u64) -> Result<(), StoreError> {
         self.0.put_durably(Keyspace::Node, &second_writer_key(generation), &[])
+    }
+
+    /// See [`kms_core::recovery::restore::OwnKeys::needs_adoption`]. After an error of the store no key is adopted.
+    pub(crate) fn is_adopted(&self, key_id: &KeyId) -> bool {
+        matches!(self.0.get(Keyspace::Node, &adopted_key(key_id)), Ok(Some(_)))
+    }
+
+    pub(crate) fn adopt(&self, key_ids: &[KeyId]) -> Result<(), StoreError> {
+        if key_ids.is_empty() {
+            return Ok(());
+        }
+        let mut batch = WriteBatch::new();
+        key_ids.iter().for_each(|key_id| batch.put(adopted_key(key_id), Vec::new()));
+        self.0.write_durably(Keyspace::Node, batch)
     }
 
     /// Records that this store has everything that a source covers.

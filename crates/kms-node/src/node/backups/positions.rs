@@ -22,7 +22,7 @@ const OWN_KEY: &[u8] = &[0x0c];
 /// The positions that this store has written or merged.
 #[derive(Debug)]
 pub(crate) struct Reached {
-    pub(super) ledger: Ledger,
+    pub(crate) ledger: Ledger,
     /// The latest changes that callers have made in this store.
     own: Mutex<Positions>,
     /// The generation of the changes that miss the folder, or have none. It has no files, so only a backup of the whole state

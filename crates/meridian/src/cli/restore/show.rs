@@ -163,7 +163,9 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
             found.grants_left_out
         ));
     }
-    lines.extend(found.obstacles.iter().take(CHECKED_MAX).map(|(name, why)| format!("{name} is not restored: {why}")));
+    lines.extend(
+        found.obstacles.iter().take(CHECKED_MAX).map(|(name, why)| format!("{name} is {}: {why}", found.extent(name))),
+    );
     lines
 }
 
@@ -193,6 +195,10 @@ fn revocable(plan: &Plan, found: &Findings) -> Vec<(&'static str, &'static str, 
 fn to_json(plan: &Plan, found: &Findings) -> Value {
     let items = |fate| found.items(fate).collect::<Vec<_>>();
     let revocable = revocable(plan, found).into_iter().map(|(name, _, names)| (name.to_owned(), json!(names)));
+    let obstacles = |is_changed| {
+        let some = found.obstacles.iter().filter(|(name, _)| found.is_restored_in_part(name) == is_changed);
+        some.map(|(name, reason)| json!({ "name": name, "reason": reason })).collect::<Vec<_>>()
+    };
     let folder = plan.folder.as_ref().map(|folder| {
         json!({
             "generations": folder.generations,
@@ -230,8 +236,8 @@ fn to_json(plan: &Plan, found: &Findings) -> Value {
         "keys_from_outdated_backup": found.outdated,
         "forbidden_keys": found.forbidden.iter().map(|(key_id, rule)| json!({ "key_id": key_id, "rule": rule }))
             .collect::<Vec<_>>(),
-        "not_restored": found.obstacles.iter().map(|(name, reason)| json!({ "name": name, "reason": reason }))
-            .collect::<Vec<_>>(),
+        "not_restored": obstacles(false),
+        "restored_in_part": obstacles(true),
         "aliases": found.aliases.len(),
         "aliases_left_out": found.aliases_left_out,
         "grants": found.grants.len(),

@@ -1,6 +1,6 @@
 //! Acts on the files in the folder that this store lacks: holds dates, merges what it can, and publishes the rest.
 
-use super::self_restore::{self, Pass};
+use super::self_restore::{self, COMPONENT, Pass};
 use super::survey::{Standing, Survey};
 use super::writers::{History, Writer};
 use super::{BackupFolder, Found, Health, Phase};
@@ -21,8 +21,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// The component in the audit log.
-const COMPONENT: &str = "restore";
 /// First and longest pause before the same files are merged again, after something has not returned from them.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3_600);

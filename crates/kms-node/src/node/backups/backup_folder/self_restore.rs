@@ -3,7 +3,7 @@
 use super::survey::Survey;
 use crate::node::backups::backup_file::BackupSource;
 use crate::signatures::RegionKeys;
-use kms_audit::{Signature, SigningKeyId, Verifier as _};
+use kms_audit::{ServiceEvent, Signature, SigningKeyId, Verifier as _};
 use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::restore::{Batch, Consent, Fate, KeyReport, SharedFate, Stamping, Terms};
@@ -13,6 +13,10 @@ use kms_types::KeyId;
 use std::collections::BTreeSet;
 use tokio::runtime::Handle;
 
+/// The component in the audit log.
+pub(super) const COMPONENT: &str = "restore";
+/// Most key IDs that fit into the text of one audit record.
+const KEYS_PER_RECORD: usize = 100;
 /// Most problems that are kept for `status`.
 const PROBLEMS_MAX: usize = 20;
 
@@ -112,7 +116,9 @@ impl Pass<'_> {
                 Batch::EndOfShared(state) if !outcome.is_incomplete => restore(Some(state)).finish_shared().await?,
                 Batch::EndOfShared(_) => {}
                 Batch::Removals(removals) => {
-                    keys.restore_removals(&removals).await?.iter().for_each(|it| outcome.add_key(it))
+                    let reports = keys.restore_removals(&removals).await?;
+                    self.audit_changes(reports.iter()).await;
+                    reports.iter().for_each(|report| outcome.add_key(report));
                 }
                 Batch::Keys(parts) => {
                     let offered = parts.into_iter().map(|(key, grants_after)| OfferedKey {
@@ -125,6 +131,8 @@ impl Pass<'_> {
                     // Together, so that the keys share the syncs of both logs.
                     let reports =
                         futures::future::join_all(offered.iter().map(|key| keys.restore(&details, key))).await;
+                    self.audit_changes(reports.iter().flatten()).await;
+
                     for (offered, report) in offered.iter().zip(reports) {
                         let report = report?;
                         let is_alive = !backup.source.has_destroyed(&offered.key);
@@ -138,13 +146,29 @@ impl Pass<'_> {
         }
         Ok(())
     }
+
+    /// Names the keys that a batch has changed in the audit log.
+    async fn audit_changes<'r>(&self, reports: impl Iterator<Item = &'r KeyReport>) {
+        let changed: Vec<&str> =
+            reports.filter(|report| report.is_changed).map(|report| report.key_id.as_str()).collect();
+        let record = async |key_ids: &[&str]| {
+            let text = format!("The merge of the backup folder has changed these keys: {}.", key_ids.join(", "));
+            self.source.audit.report(ServiceEvent::ReportRecovery { component: COMPONENT, text: &text }).await
+        };
+        if let Err(error) =
+            futures::future::try_join_all(changed.chunks(KEYS_PER_RECORD).map(|some| record(some))).await
+        {
+            tracing::warn!(%error, keys = changed.join(","), "the keys of a merge could not be recorded");
+        }
+    }
 }
 
 impl Outcome {
     fn add_key(&mut self, report: &KeyReport) {
         if let Some(obstacle) = &report.obstacle {
             self.is_incomplete = true;
-            return self.problems.push(format!("the key {} was not restored: {obstacle}", report.key_id));
+            let extent = if report.is_changed { "restored only in part" } else { "not restored" };
+            return self.problems.push(format!("the key {} was {extent}: {obstacle}", report.key_id));
         }
         match report.fate {
             Fate::Returns => drop(self.returned.insert(report.key_id)),
