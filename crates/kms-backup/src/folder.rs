@@ -53,10 +53,13 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Returns whether the Region wrote all files that were read while it was waiting for others.
+    /// Returns whether the `wanted` files have no generation at whose end the Region was complete. Only the last file of each
+    /// counts, because a Region learns of a loss after it has begun to write.
     #[must_use]
-    pub fn is_partial(&self) -> bool {
-        self.signatures.iter().all(|(_, signed)| signed.header.is_partial)
+    pub fn is_partial(&self, is_wanted: impl Fn(&Signed) -> bool) -> bool {
+        let generations = self.signatures.chunk_by(|(a, _), (b, _)| a.generation == b.generation);
+        let last_files = generations.filter_map(<[_]>::last).map(|(_, signed)| signed);
+        last_files.filter(|signed| is_wanted(signed)).all(|signed| signed.header.is_partial)
     }
 }
 

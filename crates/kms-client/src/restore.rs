@@ -63,8 +63,10 @@ pub struct Options {
 pub struct Plan {
     /// The Region.
     pub region: RegionName,
-    /// When the newest source was last written.
+    /// When the source was last written. If it is of a lost cluster, the new cluster's files do not count.
     pub written_at: Timestamp,
+    /// Whether the Region was `incomplete` when it wrote the source. Such a source ends no wait.
+    pub is_partial: bool,
     /// What changes.
     pub findings: Findings,
     /// What was read, if it is a folder.
@@ -137,11 +139,29 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
     if let Some(folder) = &mut folder {
         folder.check(region, &sources, &findings)?;
     }
-    let written_at = sources.iter().map(|it| it.backup.signed.header.origin.taken_at).max().unwrap_or_default();
+
+    let has_lost_cluster = sources.iter().any(|source| source.is_foreign);
+    let dated = sources.iter().filter(|source| source.is_foreign == has_lost_cluster);
+    let written_at = dated.map(|source| source.backup.signed.header.origin.taken_at).max().unwrap_or_default();
+    let is_partial = match &folder {
+        Some(folder) => folder.is_partial,
+        None => sources.iter().any(|source| source.backup.signed.header.is_partial),
+    };
+
     let newest_lost = sources.iter().find(|source| source.is_foreign && !options.keys_only);
     let lost_regions = newest_lost.map(|source| clusters::regions_of(&source.backup)).unwrap_or_default();
     let absent_regions = lost_regions.iter().filter(|lost| client.regions().all(|own| own != *lost)).cloned().collect();
-    Ok(Plan { region: region.clone(), written_at, findings, folder, options, lost_regions, absent_regions, sources })
+    Ok(Plan {
+        region: region.clone(),
+        written_at,
+        is_partial,
+        findings,
+        folder,
+        options,
+        lost_regions,
+        absent_regions,
+        sources,
+    })
 }
 
 /// Carries out a plan, and returns what has changed. `identity` opens the secrets of access keys.
@@ -171,8 +191,11 @@ pub async fn apply(client: &Client, plan: &Plan, identity: &BackupIdentity, entr
         return Ok(report);
     }
 
-    let lacks_files = |facts: &FolderFacts| facts.is_partial || !facts.damage.is_empty() || !facts.locked.is_empty();
-    if let Some(lost_cluster) = lost_cluster.filter(|_| !plan.folder.as_ref().is_some_and(lacks_files)) {
+    let lacks_files = |facts: &FolderFacts| !facts.damage.is_empty() || !facts.locked.is_empty();
+    let is_whole = !plan.is_partial && !plan.folder.as_ref().is_some_and(lacks_files);
+    if let Some(lost_cluster) = lost_cluster
+        && is_whole
+    {
         lost_cluster.record(&plan.lost_regions, true).await?;
     }
     folder::confirm(client, region, &plan.sources, plan.folder.as_ref()).await?;

@@ -37,6 +37,8 @@ pub struct PublishedState {
     has_diverged: AtomicBool,
     is_folder_unread: AtomicBool,
     awaits_changes: AtomicBool,
+    /// [`ControlState::awaits_restore`] for this Region.
+    awaits_restore: AtomicBool,
     /// Whether a key has lost a date since [`Self::take_lifted_date`].
     lifted_date: AtomicBool,
     states: RwLock<States>,
@@ -76,6 +78,7 @@ impl PublishedState {
             has_diverged: AtomicBool::new(false),
             is_folder_unread: AtomicBool::new(false),
             awaits_changes: AtomicBool::new(false),
+            awaits_restore: AtomicBool::new(false),
             lifted_date: AtomicBool::new(false),
             states: RwLock::new(States::default()),
         }
@@ -152,10 +155,10 @@ impl PublishedState {
         self.is_folder_unread.load(Ordering::Acquire)
     }
 
-    /// Returns whether this Region knows that it lacks changes from its backup folder.
+    /// Returns whether this Region waits for changes from its backup folder, or for its part of a lost cluster.
     #[must_use]
     pub fn awaits_changes(&self) -> bool {
-        self.awaits_changes.load(Ordering::Acquire)
+        self.awaits_changes.load(Ordering::Acquire) || self.awaits_restore.load(Ordering::Acquire)
     }
 
     /// Refuses to answer for something that is missing here while it may still return from the backup folder. A client
@@ -273,7 +276,11 @@ impl PublishedState {
             match change {
                 ControlChange::PutKeySet(set) => self.publish(&mut states, &set.key_id),
                 ControlChange::DeleteKeySet(key_id) => self.publish(&mut states, key_id),
-                ControlChange::PutRegion(_) | ControlChange::PutResidencyRules(_) => states.revision += 1,
+                ControlChange::PutRegion(_) => {
+                    states.revision += 1;
+                    self.awaits_restore.store(states.control.awaits_restore(self.region()), Ordering::Release);
+                }
+                ControlChange::PutResidencyRules(_) => states.revision += 1,
                 ControlChange::PutRecent { .. }
                 | ControlChange::PutOperators(_)
                 | ControlChange::PutLeftRegions(..)
@@ -297,6 +304,7 @@ impl PublishedState {
         let mut states = self.states.write();
         let mut touched: Vec<KeyId> = states.control.key_sets().map(|s| s.key_id).collect();
         touched.extend(control.key_sets().map(|s| s.key_id));
+        self.awaits_restore.store(control.awaits_restore(self.region()), Ordering::Release);
         states.control = control;
         for key_id in touched {
             self.publish(&mut states, &key_id);

@@ -14,6 +14,8 @@ pub struct FoundCluster {
     pub keys: ClusterKeys,
     /// The generations of its files.
     pub generations: BTreeSet<String>,
+    /// See [`Folder::is_partial`].
+    pub is_partial: bool,
     /// When the oldest store in these files began.
     began_at: Option<Timestamp>,
     written_at: Timestamp,
@@ -46,9 +48,10 @@ impl std::fmt::Display for FoundCluster {
         let written = time(self.written_at.millis());
         let keys = counted(self.key_count as u64, "key");
         let generations = self.generations.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let partial = if self.is_partial { " (partial: the Region was incomplete)" } else { "" };
         write!(
             f,
-            "{name}: began {began}, last written {written}; {keys}; users and roles: {}; generation {generations}",
+            "{name}: began {began}, last written {written}; {keys}{partial}; users and roles: {}; generation {generations}",
             self.principal_count
         )
     }
@@ -79,6 +82,9 @@ pub fn clusters_in(folder: &Folder, is_wanted: impl Fn(&Signed) -> bool) -> Vec<
         if let Some(cluster) = clusters.iter_mut().find(|cluster| cluster.has(&backup.signed)) {
             cluster.add_backup(backup);
         }
+    }
+    for cluster in &mut clusters {
+        cluster.is_partial = folder.is_partial(|signed| cluster.has(signed));
     }
     clusters.sort_by_key(|cluster| cluster.began_at);
     clusters

@@ -37,7 +37,7 @@ pub struct FolderFacts {
     /// Keys whose destruction the folder has too.
     pub destroyed: Names,
     has_merged: bool,
-    /// Whether the Region wrote all files while it was waiting for others.
+    /// See [`Folder::is_partial`].
     pub(super) is_partial: bool,
     /// Whether a key is skipped although nothing shows its destruction.
     has_skipped_key: bool,
@@ -110,9 +110,10 @@ pub(super) async fn sources(
     let chosen = choice.among(&clusters)?;
     let is_restored = |signed: &Signed| is_own(signed) || chosen.is_some_and(|cluster| cluster.has(signed));
 
+    // The files of a new, empty cluster say nothing about the lost one.
+    let is_partial = chosen.map_or_else(|| folder.is_partial(is_own), |cluster| cluster.is_partial);
+
     let Folder { backups, signatures, damage, locked, torn } = folder;
-    let mut restored = signatures.iter().map(|(_, signed)| signed).filter(|signed| is_restored(signed));
-    let is_partial = restored.all(|signed| signed.header.is_partial);
     let is_present = |file: &FolderFile| file.generation.to_string() == status.generation;
     let has_present_store = signatures.iter().any(|(file, _)| is_present(file));
     let is_lacking = |generation: String| {

@@ -140,7 +140,7 @@ pub struct Folder {
     pub waits: bool,
     /// Whether it has files of this cluster that the store lacks.
     pub has_unmerged_files: bool,
-    /// Whether it has files of a cluster that this installation had founded before.
+    /// Whether it has files of a lost cluster: one that this installation had founded before, or that this one is restored from.
     pub has_lost_cluster: bool,
     /// Generations that another node with the Region's keys has begun while this one was writing the folder.
     pub of_second_writer: Vec<String>,

@@ -70,7 +70,7 @@ fn incomplete(condition: &Condition) -> Option<Finding> {
     } else {
         format!("{region} has no backup folder, and lacks changes of its former store{period}")
     };
-    let (impact, effect) = if folder.waits {
+    let (impact, effect) = if folder.waits || condition.awaits_restore {
         (Impact::Degraded, "Keys and aliases that it does not know get a retryable error.")
     } else {
         (Impact::Unhealthy, "Keys may be missing, and revoked access may work.")
@@ -88,9 +88,7 @@ fn way_to_complete(condition: &Condition, folder: &Folder) -> String {
     let restore = |source: &str| format!("meridian restore {source} --identity FILE --to {region}");
     let own_folder = restore(&folder.directory);
     let remedy = if folder.has_lost_cluster {
-        format!(
-            "The folder has the files of this installation's earlier cluster. Restore them: `{own_folder} --new-cluster`."
-        )
+        format!("The folder has files of the lost cluster. Restore them: `{own_folder} --new-cluster`.")
     } else if condition.awaits_restore {
         format!("Restore its backups of the lost cluster: `{} --new-cluster`.", restore("BACKUP"))
     } else if folder.has_unmerged_files {

@@ -44,7 +44,7 @@ const FAULTS: [(Fault, &str, Impact); 30] = [
     (|it| it.former_files = vec![FileKind::Principals], "former-file", Impact::Unhealthy),
     (|it| it.cloned_regions = vec![why()], "second-node", Impact::Unhealthy),
     (|it| it.expired_certificates = vec![Listener::Api], "certificate-expired", Impact::Unhealthy),
-    (|it| it.awaits_restore = true, "incomplete", Impact::Unhealthy),
+    (|it| it.awaits_restore = true, "incomplete", Impact::Degraded),
     (|it| it.lacks_mirror = true, "not-mirrored", Impact::Unhealthy),
     (|it| folder(it).of_later_cluster = vec![why()], "second-writer", Impact::Unhealthy),
 ];

@@ -42,6 +42,15 @@ impl Backups {
         Coverage { files: Vec::new(), positions: self.reached.in_each_generation(&recorded) }
     }
 
+    /// Returns whether the Region is `incomplete`, so that a backup of it is partial. Call it before reading the state.
+    pub(crate) fn is_incomplete(&self, published: &PublishedState) -> bool {
+        if let Some(folder) = &self.folder {
+            return folder.is_incomplete();
+        }
+        let recorded = published.read(|_, control| control.positions(published.region()));
+        published.awaits_changes() || self.reached.missing_period(&recorded).is_some()
+    }
+
     /// Counts the keys with material that is on this Region's disk only, and in no backup.
     pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
         match &self.folder {

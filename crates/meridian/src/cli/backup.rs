@@ -8,6 +8,7 @@ use crate::exit::Failure;
 use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use kms_backup::{Kind, read_header};
 use kms_client::text::time;
 use kms_client::{Client, ClientError};
 use kms_crypto::BackupRecipient;
@@ -92,11 +93,12 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
     print(&region, &path, &recipient, &made, &deleted, args.output)
 }
 
-/// A complete backup.
+/// A backup whose file is written.
 struct Made {
     keys: u64,
     bytes: u64,
     taken_at_ms: u64,
+    is_partial: bool,
 }
 
 async fn back_up(
@@ -132,7 +134,9 @@ async fn back_up(
     let confirmation = ConfirmBackupRequest { confirmation: last.confirmation };
     let confirmed = client.change(region, service.confirm_backup(confirmation)).await;
     confirmed.with_context(|| format!("{} is complete, but the Region did not record it", path.display()))?;
-    Ok(Made { keys: last.keys, bytes, taken_at_ms: last.taken_at_ms })
+
+    let is_partial = read_header(path, Kind::Full).with_context(|| path.display().to_string())?.is_partial;
+    Ok(Made { keys: last.keys, bytes, taken_at_ms: last.taken_at_ms, is_partial })
 }
 
 fn print(
@@ -143,6 +147,9 @@ fn print(
     deleted: &[PathBuf],
     format: Format,
 ) -> anyhow::Result<()> {
+    if made.is_partial {
+        output::note(format_args!("{}. See `meridian status`.", super::restore::PARTIAL));
+    }
     if format == Format::Json {
         return output::json(&json!({
             "region": region.as_str(),
@@ -150,6 +157,7 @@ fn print(
             "made_at": time(made.taken_at_ms),
             "keys": made.keys,
             "bytes": made.bytes,
+            "is_partial": made.is_partial,
             "recipient": hex::encode(recipient.fingerprint()),
             "deleted_files": deleted.iter().map(|path| path.display().to_string()).collect::<Vec<_>>(),
         }));

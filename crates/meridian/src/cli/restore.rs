@@ -18,11 +18,14 @@ use kms_core::recovery::restore::{Answer, Preference, ReplicaName};
 use kms_crypto::{BackupIdentity, BackupRecipient};
 use kms_node::config::read_private_text;
 use kms_node::node::system::SystemEntropy;
-use kms_types::KeyId;
+use kms_types::{KeyId, RegionName};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
+/// What every command says about a partial backup, without the full stop.
+pub(super) const PARTIAL: &str =
+    "The backup is partial: its Region was incomplete, so keys and revocations may be missing";
 /// Most reads of a folder whose files are being replaced.
 const READS_MAX: usize = 5;
 
@@ -165,7 +168,15 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
 
     match runtime.block_on(restore::remaining_lack(&client, &region))? {
-        None => Ok(()),
+        None => {
+            runtime.block_on(await_full_backup(&client, &region));
+            Ok(())
+        }
+        Some(_) if plan.is_partial && plan.options.new_cluster => Err(Failure::failed(format!(
+            "the backup is partial, so {region} is still incomplete. Restore an earlier backup too. If that is of an earlier \
+             cluster, add --second-cluster. If there is none, give the rest up: meridian region stop-waiting {region}"
+        ))
+        .into()),
         Some(lack) if plan.folder.is_some() => {
             Err(Failure::failed(format!("the folder is restored, but {region} is still incomplete. {}", lack.text()))
                 .into())
@@ -175,6 +186,15 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
             output::note(lack.text());
             Ok(())
         }
+    }
+}
+
+/// Waits for the full backup that follows the end of a wait. Until then, the newest files of the Region's folder are partial.
+pub(super) async fn await_full_backup(client: &Client, region: &RegionName) {
+    if restore::folder_status(client, region).await.is_err() {
+        output::note(format_args!(
+            "{region} has not confirmed a new full backup in its folder yet; see `meridian status`."
+        ));
     }
 }
 

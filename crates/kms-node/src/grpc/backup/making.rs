@@ -71,7 +71,10 @@ impl File<'_> {
     async fn write(&mut self, recipient: &BackupRecipient) -> Result<(SentBackup, pb::BackupPart), Status> {
         let source = &self.handles.backup_source();
         let coverage = self.handles.backups.coverage_of_file(self.handles.service.published());
-        let snapshot = Snapshot::take(source, recipient).covering(coverage, None);
+        let is_partial = self.handles.backups.is_incomplete(self.handles.service.published());
+        let mut snapshot = Snapshot::take(source, recipient).covering(coverage, None);
+        snapshot.header.is_partial = is_partial;
+
         let taken_at = snapshot.header.origin.taken_at;
         self.total = u64::try_from(snapshot.keys.len()).unwrap_or(u64::MAX);
         let sink = async |bytes: &[u8], keys| {

@@ -135,6 +135,14 @@ pub(super) async fn record_step(
     let regions = regions.map_err(|error| Status::invalid_argument(format!("cluster_restore: {error}")))?;
     let source = if is_second_cluster { ClusterKeys::default() } else { cluster_of(header, request)? };
 
+    // The Region's folder may have later changes than a single file. Its wait for those must begin before this one ends.
+    if let Some(folder) = &handles.backups.folder
+        && step.is_done
+        && !request.is_folder
+    {
+        folder.surveyed().await;
+    }
+
     let report = ClusterRestore { source, regions, is_done: step.is_done };
     own_entry::report(handles, RecoveryBody::ReportRestore(report)).await
 }

@@ -149,15 +149,17 @@ impl Snapshot {
 /// once the format level allows that.
 pub(crate) fn begin(
     source: &BackupSource,
-    header: BackupHeader,
+    mut header: BackupHeader,
     recipient: &BackupRecipient,
     lacking: Option<Lacking>,
 ) -> Result<(BackupSealer, Vec<u8>), CryptoError> {
+    // Versions without stamps refuse a header with this mark.
+    header.is_partial &= header.signing_key_id.is_some();
+
     let Some(lacking) = lacking.filter(|_| header.signing_key_id.is_some()) else {
         return BackupSealer::begin(recipient, &encode_header(&header), &SystemEntropy);
     };
-    let is_partial = source.service.published().awaits_changes();
-    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, is_partial, lacking, ..header });
+    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, lacking, ..header });
     BackupSealer::begin_for_region(
         recipient,
         &source.registration.keyring.sealing_public_key(),

@@ -87,6 +87,8 @@ struct Health {
     /// Whether the last complete full backup and its file of changes have stamps. The Region cannot restore itself from
     /// files without them.
     has_stamps: bool,
+    /// Whether the Region was `incomplete` when it began the last complete full backup.
+    is_partial: bool,
     generation: Option<Generation>,
     /// Why old files could not be removed.
     removal_fault: Option<String>,
@@ -111,7 +113,7 @@ struct Found {
     unrestored: Vec<Generation>,
     /// Generations of another cluster.
     foreign: Vec<Generation>,
-    /// Those of them that this installation has written.
+    /// Those of them that the lost cluster has written.
     of_lost_cluster: Vec<Generation>,
     /// Generations that another node with this Region's keys has begun beside this one.
     of_second_writer: Vec<Generation>,
@@ -163,6 +165,7 @@ impl BackupFolder {
             since: Instant::now(),
             full_fault: None,
             has_stamps: false,
+            is_partial: false,
             generation: None,
             removal_fault: None,
             found: Found::default(),
@@ -197,10 +200,11 @@ impl BackupFolder {
         let health = self.health.borrow().clone();
         let waits = self.waits(&health);
         let needs_stamps = self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS);
+        let is_marked_truly = health.is_partial == self.is_incomplete();
         let (state, refusal) = match health.phase {
             Phase::Registering => ("opening", "the control log does not have this Region's keys yet".to_owned()),
             Phase::Opening | Phase::Merging => ("opening", String::new()),
-            Phase::Current if health.has_stamps || !needs_stamps => ("current", String::new()),
+            Phase::Current if is_marked_truly && (health.has_stamps || !needs_stamps) => ("current", String::new()),
             Phase::CatchingUp | Phase::Current => ("catching up", String::new()),
             Phase::Failed(fault) => ("failed", fault),
         };
@@ -243,10 +247,17 @@ impl BackupFolder {
         (folder, is_read)
     }
 
-    /// Returns whether a key or alias that the store lacks may still return automatically, or with the data volume.
+    /// Returns whether a key or alias that the store lacks may still return: automatically, with the data volume, or with
+    /// the restore of a lost cluster.
     fn waits(&self, health: &Health) -> bool {
         let is_unknown = self.config.self_restore || health.founding == founding::Guard::Prevents;
-        health.phase == Phase::Registering && is_unknown || self.restores_itself() && health.evidence.lacks_changes()
+        let is_awaited = self.restores_itself() || !health.found.of_lost_cluster.is_empty();
+        health.phase == Phase::Registering && is_unknown || is_awaited && health.evidence.lacks_changes()
+    }
+
+    /// Returns whether the Region is `incomplete`, so that a backup of it is partial.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.health.borrow().evidence.lacks_changes() || self.published.awaits_changes()
     }
 
     /// Returns whether `backup.self_restore` is in force. Until an upgrade is finished, the Region writes no file that it

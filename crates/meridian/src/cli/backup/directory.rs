@@ -1,11 +1,9 @@
 //! A directory of backups: `REGION-TIME.backup`, so that names sort by time.
 
-use kms_crypto::BackupOpener;
-use kms_proto::backup_codec::decode_header;
-use kms_types::{RegionName, Timestamp};
+use kms_backup::{Kind, ReadError, read_header};
+use kms_types::RegionName;
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 const SUFFIX: &str = ".backup";
@@ -17,8 +15,9 @@ pub(super) fn new_name(region: &RegionName) -> String {
     format!("{region}-{}{SUFFIX}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ"))
 }
 
-/// Deletes all but the newest backups of a Region, and returns them. The newest one of each store stays too: after the
-/// loss of a disk, later backups lack what was not restored yet. Also deletes what killed jobs have left.
+/// Deletes all but the newest backups of a Region, and returns them. The newest one of each store stays too, and so does its
+/// newest one that is not partial: after a loss, later backups lack what was not restored yet.
+/// Also deletes what killed jobs have left.
 pub(super) fn delete_older(directory: &Path, region: &RegionName, keep: usize) -> io::Result<Vec<PathBuf>> {
     kms_files::files::remove_abandoned(directory, |name| is_backup_of(region, name));
     let mut backups = Vec::new();
@@ -29,10 +28,23 @@ pub(super) fn delete_older(directory: &Path, region: &RegionName, keep: usize) -
         }
     }
     backups.sort();
-    let (mut stores, mut deleted) = (BTreeSet::new(), Vec::new());
+
+    let mut stores = BTreeSet::new();
+    let mut complete_stores = BTreeSet::new();
+    let mut deleted = Vec::new();
     for (newer, path) in backups.into_iter().rev().enumerate() {
-        // A file that cannot be read stays: an operator has to decide about it.
-        let is_newest_of_store = store_since(&path)?.is_none_or(|since| stores.insert(since));
+        let header = match read_header(&path, Kind::Full) {
+            Ok(header) => header,
+            Err(error @ ReadError::Failed(_)) => return Err(io::Error::other(error)),
+            // An operator has to decide about a damaged file.
+            Err(ReadError::Damaged(_) | ReadError::Locked(_)) => continue,
+        };
+        let is_newest_of_store = if header.is_partial {
+            stores.insert(header.origin.store_since)
+        } else {
+            stores.insert(header.origin.store_since);
+            complete_stores.insert(header.origin.store_since)
+        };
         if newer >= keep && !is_newest_of_store {
             std::fs::remove_file(&path)?;
             deleted.push(path);
@@ -40,18 +52,6 @@ pub(super) fn delete_older(directory: &Path, region: &RegionName, keep: usize) -
     }
     deleted.reverse();
     Ok(deleted)
-}
-
-/// Returns the time that identifies the store from which a backup was made; `None` if the file is no backup.
-fn store_since(path: &Path) -> io::Result<Option<Timestamp>> {
-    let (mut file, mut start) = (File::open(path)?, Vec::new());
-    let magic = u64::try_from(BackupOpener::MAGIC_BYTES).unwrap_or(u64::MAX);
-    file.by_ref().take(magic).read_to_end(&mut start)?;
-    let length = start.first_chunk().and_then(|magic| BackupOpener::start_length(magic).ok());
-    let Some(length) = length.and_then(|length| u64::try_from(length).ok()) else { return Ok(None) };
-    file.take(length.saturating_sub(magic)).read_to_end(&mut start)?;
-    let header = BackupOpener::header(&start).ok().and_then(|header| decode_header(header).ok());
-    Ok(header.map(|header| header.origin.store_since))
 }
 
 fn is_backup_of(region: &RegionName, name: &str) -> bool {
@@ -67,9 +67,9 @@ mod tests {
     use kms_crypto::{BackupIdentity, BackupSealer};
     use kms_node::node::system::SystemEntropy;
     use kms_proto::backup_codec::{BackupHeader, encode_header};
-    use kms_types::ClusterId;
+    use kms_types::{ClusterId, Timestamp};
 
-    fn start(region: &RegionName, store_since: u64) -> Vec<u8> {
+    fn start(region: &RegionName, store_since: u64, is_partial: bool) -> Vec<u8> {
         let recipient = BackupIdentity::generate(&SystemEntropy).unwrap().recipient();
         let at = Timestamp::from_millis(store_since);
         let header = BackupHeader {
@@ -82,7 +82,7 @@ mod tests {
             recipient: recipient.fingerprint(),
             signing_key_id: None,
             region_data_key: Vec::new(),
-            is_partial: false,
+            is_partial,
             lacking: Vec::new(),
             authorities: Vec::new(),
             follows: 0,
@@ -100,7 +100,7 @@ mod tests {
         let region = RegionName::parse("us-east-1").unwrap();
         let path = |day: u64| directory.path().join(format!("us-east-1-2026010{day}T000000Z.backup"));
         for (day, store_since) in [(1, 1), (2, 1), (3, 2), (4, 2), (5, 2), (6, 2)] {
-            std::fs::write(path(day), start(&region, store_since)).unwrap();
+            std::fs::write(path(day), start(&region, store_since, false)).unwrap();
         }
         assert!(is_backup_of(&region, &new_name(&region)));
         let others = ["us-east-1-notes.backup", "us-east-10-20260101T000000Z.backup", "us-east-1.backup", "other"];
@@ -111,5 +111,16 @@ mod tests {
         assert_eq!(delete_older(directory.path(), &region, 2).unwrap(), [path(1), path(3), path(4)]);
         assert_eq!(delete_older(directory.path(), &region, 2).unwrap(), [""; 0].map(PathBuf::from));
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), others.len() + 4);
+    }
+
+    #[test]
+    fn partial_backups_do_not_displace_the_last_whole_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let region = RegionName::parse("us-east-1").unwrap();
+        let path = |day: u64| directory.path().join(format!("us-east-1-2026010{day}T000000Z.backup"));
+        for day in 1..=5 {
+            std::fs::write(path(day), start(&region, 1, day > 2)).unwrap();
+        }
+        assert_eq!(delete_older(directory.path(), &region, 2).unwrap(), [path(1), path(3)]);
     }
 }

@@ -31,6 +31,7 @@ pub(super) async fn run(client: &Client, args: &StopWaitingArgs, format: Format)
         lack.iter().filter(|_| format == Format::Table).for_each(|finding| output::line(&finding.cause));
         confirm(&format!("Give up the changes that {region} lacks?"), args.yes)?;
         restore::stop_waiting(client, &region).await?;
+        crate::cli::restore::await_full_backup(client, &region).await;
     }
     if format == Format::Json {
         return output::json(&json!({ "region": region.as_str(), "waited": waited }));

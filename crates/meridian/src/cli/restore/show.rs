@@ -24,6 +24,9 @@ pub(super) fn print(plan: &Plan, done: Option<&Findings>, format: Format) -> any
         output::line(output::plan_heading(0));
     }
     output::line(format_args!("Backup of {} of {}.", plan.region, time(plan.written_at.millis())));
+    if plan.is_partial {
+        output::line(format_args!("{}.", super::PARTIAL));
+    }
     let folder = plan.folder.iter().flat_map(|folder| folder_lines(folder, plan.written_at));
     let absent = plan.absent_regions.iter().map(|region| {
         format!("The lost cluster also had {region}, which this one lacks. Add it with `meridian region add`, and restore it")
@@ -45,6 +48,9 @@ pub(super) fn print(plan: &Plan, done: Option<&Findings>, format: Format) -> any
     }
     if !done && plan.options.new_cluster {
         output::line("If the cluster has kept its authority, repeat later revocations of operators and certificates.");
+        output::line(
+            "No backup has the principals file. If it comes from `meridian init`, withdraw again the secrets that you had changed.",
+        );
     }
     Ok(())
 }
@@ -186,7 +192,8 @@ fn revocable(plan: &Plan, found: &Findings) -> Vec<(&'static str, &'static str, 
             shared,
         ),
     ];
-    if plan.folder.as_ref().is_some_and(|folder| folder.has_present_store) {
+    // A new cluster writes to a stale folder too, and does not know how far the lost one had come.
+    if !plan.options.new_cluster && plan.folder.as_ref().is_some_and(|folder| folder.has_present_store) {
         all.iter_mut().filter(|(name, ..)| *name != "shared").for_each(|(.., names)| names.clear());
     }
     all
@@ -252,6 +259,7 @@ fn to_json(plan: &Plan, found: &Findings) -> Value {
             "skipped": items(ItemFate::Skipped),
             "lost": items(ItemFate::Lost),
         },
+        "is_partial": plan.is_partial,
         "folder": folder,
         "may_have_been_revoked": revocable.collect::<serde_json::Map<_, _>>(),
     })

@@ -25,6 +25,8 @@ const NAMED_MAX: usize = 100;
 #[derive(Debug, Serialize)]
 struct Tested {
     cluster_id: String,
+    /// The ID for `--source-cluster`; `None` for a single file.
+    source_cluster: Option<String>,
     region: String,
     last_written_at: String,
     keys: usize,
@@ -53,8 +55,8 @@ pub(super) fn run(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Resu
     let is_wanted = |region: &RegionName| args.to.as_ref().is_none_or(|to| to == region.as_str());
 
     let mut tested = Vec::new();
-    let mut test = |cluster_id: &ClusterId, region: &RegionName, input: Input| {
-        let options = Options { new_cluster: true, source_cluster: args.source_cluster, ..Options::default() };
+    let mut test = |cluster_id: &ClusterId, region: &RegionName, input: Input, source_cluster| {
+        let options = Options { new_cluster: true, source_cluster, ..Options::default() };
         let outcome = runtime.block_on(test_region(cluster_id, region, input, options, identity, &interrupted))?;
         if args.output == Format::Table {
             outcome.print();
@@ -65,17 +67,28 @@ pub(super) fn run(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Resu
     if args.file.is_dir() {
         for files in regions_in(&args.file)?.iter().filter(|files| is_wanted(&files.region)) {
             let folder = read_folder(files, identity, false)?;
-            test(&files.cluster_id, &files.region, Input::Folder(Box::new(folder), Box::default()))?;
+            // After a total loss, a folder has the files of the lost cluster and of its successor.
+            let clusters = match args.source_cluster {
+                Some(named) => vec![Some(named)],
+                None => restore::clusters_in(&folder, |_| true).iter().map(|cluster| cluster.keys.name()).collect(),
+            };
+
+            let mut unused = Some(folder);
+            for cluster in clusters {
+                let folder = unused.take().map_or_else(|| read_folder(files, identity, false), Ok)?;
+                test(&files.cluster_id, &files.region, Input::Folder(Box::new(folder), Box::default()), cluster)?;
+            }
         }
     } else {
         let backup = read_file(&args.file, identity)?;
         let (cluster_id, region) = (backup.signed.header.cluster_id.clone(), backup.signed.header.region.clone());
         if is_wanted(&region) {
-            test(&cluster_id, &region, Input::File(Box::new(backup)))?;
+            test(&cluster_id, &region, Input::File(Box::new(backup)), args.source_cluster)?;
         }
     }
 
-    if let Some(to) = args.to.as_ref().filter(|_| tested.is_empty()) {
+    if tested.is_empty() {
+        let to = args.to.as_deref().unwrap_or("any Region");
         return Err(Failure::failed(format!("{} has no backup of {to}", args.file.display())).into());
     }
     conclude(&tested, args.output)
@@ -143,10 +156,14 @@ impl Tested {
             failures.insert(key_id.clone(), "the backup lacks one of its versions".to_owned());
         }
         failures.extend(report.obstacles.clone());
+        if plan.is_partial {
+            failures.insert(plan.region.to_string(), super::PARTIAL.to_owned());
+        }
 
         let folder = plan.folder.clone().unwrap_or_default();
         Self {
             cluster_id: cluster_id.to_string(),
+            source_cluster: plan.options.source_cluster.map(|id| id.to_string()),
             region: plan.region.to_string(),
             last_written_at: time(plan.written_at.millis()),
             keys: uses.len(),
@@ -169,6 +186,9 @@ impl Tested {
         output::line(format_args!("{region} of the cluster {cluster_id}, last written {last_written_at}"));
 
         let fact = |name: &str, value: &dyn std::fmt::Display| output::line(format_args!("  {name:<16} {value}"));
+        if let Some(id) = &self.source_cluster {
+            fact("Source cluster", id);
+        }
         fact(
             "Keys",
             &format!("{keys} came back; {keys_used} worked, with {}", counted(*versions_used as u64, "version")),

@@ -37,6 +37,7 @@ pub(super) fn print(backup: &Backup, format: Format) -> anyhow::Result<()> {
             "roles": roles,
             "residency_rules": rules,
             "keys_without_material": without_material,
+            "is_partial": header.is_partial,
         }));
     }
     let facts = [
@@ -58,6 +59,10 @@ pub(super) fn print(backup: &Backup, format: Format) -> anyhow::Result<()> {
     for key_id in &without_material {
         output::line(format_args!("{key_id} was still being created, so the backup has no material of it."));
     }
-    output::line("The file is complete and undamaged.");
+    if header.is_partial {
+        output::line(format_args!("The file is undamaged. {}.", super::PARTIAL));
+    } else {
+        output::line("The file is complete and undamaged.");
+    }
     Ok(())
 }

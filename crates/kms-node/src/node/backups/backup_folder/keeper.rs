@@ -26,7 +26,7 @@ use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
 use kms_proto::regional_codec::Row;
-use kms_types::RegionName;
+use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -57,16 +57,23 @@ struct Keeper {
     inspector: Inspector,
     shutdown: CancellationToken,
     runtime: Handle,
-    /// The authorities in force at the last check.
-    authorities: Vec<u64>,
-    /// The Regions of the cluster at the last check.
-    regions: BTreeSet<RegionName>,
+    /// What a header had to say at the last check. It is read before the state, which may have become complete since.
+    facts: HeaderFacts,
     /// [`BackupHeader::follows`] of the next file.
     follows: u64,
     /// [`BackupHeader::succeeds`] of the next file.
     succeeds: u64,
     /// The full backup of the open file of changes.
     full: Option<Full>,
+}
+
+/// The members of a [`BackupHeader`] that must be up to date in the newest file.
+#[derive(Default, PartialEq, Eq)]
+struct HeaderFacts {
+    authorities: Vec<u64>,
+    regions: BTreeSet<RegionName>,
+    secret_withdrawn_at: Option<Timestamp>,
+    is_partial: bool,
 }
 
 /// A new file of changes, and the state at which it begins.
@@ -107,8 +114,7 @@ pub(crate) fn start(
         source,
         shutdown,
         runtime: Handle::current(),
-        authorities: Vec::new(),
-        regions: BTreeSet::new(),
+        facts: HeaderFacts::default(),
         follows: 0,
         succeeds: 0,
         full: None,
@@ -136,9 +142,11 @@ impl Keeper {
         self.folder.update(|health| health.enter(Phase::Opening));
         let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
-            self.follow_installation();
             let written = self.folder.checked_recorder().as_ref().map(|open| open.file);
-            match self.inspector.inspect(&self.files) {
+            let inspected = self.inspector.inspect(&self.files);
+            self.follow_header();
+
+            match inspected {
                 // The survey took the open file for this store's own, and the file has failed since.
                 Ok(_) if written != self.folder.open_file() => continue,
                 Err(error) => self.folder.fail(&mut self.folder.recorder.lock(), &error),
@@ -159,13 +167,17 @@ impl Keeper {
         }
     }
 
-    /// Asks for a new file if the newest one does not name the authorities and the Regions of today.
-    fn follow_installation(&mut self) {
-        let authorities = installation::authorities(&self.source.tls);
-        let regions = installation::regions(&self.source.control.state());
-        if authorities != self.authorities || regions != self.regions {
-            self.authorities = authorities;
-            self.regions = regions;
+    /// Asks for a new file if the header of the newest one is out of date.
+    fn follow_header(&mut self) {
+        let control = self.source.control.state();
+        let facts = HeaderFacts {
+            authorities: installation::authorities(&self.source.tls),
+            regions: installation::regions(&control),
+            secret_withdrawn_at: control.secret_withdrawn_at(&self.files.region),
+            is_partial: self.folder.is_incomplete(),
+        };
+        if facts != self.facts {
+            self.facts = facts;
             self.folder.replaced();
         }
     }
@@ -220,6 +232,9 @@ impl Keeper {
         self.folder.update(|health| {
             health.full_fault.clone_from(&fault);
             health.has_stamps |= is_stamped && records_stamps && fault.is_none();
+            if fault.is_none() {
+                health.is_partial = self.facts.is_partial;
+            }
         });
         self.full = written.ok();
         self.folder.leave(&Phase::Opening, Phase::CatchingUp);
@@ -374,8 +389,10 @@ impl Keeper {
         Ok(0)
     }
 
-    /// Adds to a header which generations the file follows and succeeds, once every member can read that.
+    /// Adds to a header what only the folder knows, as far as every member can read it.
     fn marked(&self, mut header: BackupHeader) -> BackupHeader {
+        header.is_partial = self.facts.is_partial;
+
         let level = self.source.control.state().format_level();
         if level >= FormatLevel::EVIDENCE {
             header.follows = self.follows;

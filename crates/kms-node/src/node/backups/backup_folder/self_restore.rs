@@ -81,7 +81,7 @@ impl Pass<'_> {
         let reader = FolderReader { files: self.files, opening, is_own, progress: self.progress, reads_covered: false };
         let listed: Vec<_> = survey.0.iter().map(|entry| entry.file).collect();
         let folder = reader.read(&listed, |file| wanted.contains(&file.generation))?;
-        let is_partial = folder.is_partial();
+        let is_partial = folder.is_partial(|_| true);
         let problems = folder.damage.into_iter().chain(folder.locked.into_iter().map(|(_, why)| why)).collect();
         let mut outcome = Outcome { is_partial, problems, ..Outcome::default() };
         for backup in folder.backups {

@@ -18,7 +18,7 @@ pub(super) enum Writer {
     SecondNode,
     /// Another cluster of the same name that began after this Region, such as a restore test.
     LaterCluster,
-    /// The cluster that this installation has lost, and that is still to be restored here.
+    /// The cluster that this one is restored from, or that this installation has lost.
     LostCluster,
     /// Any other earlier cluster of the same name.
     EarlierCluster,
@@ -67,8 +67,8 @@ impl History<'_> {
         }
 
         // Once an operator has chosen a cluster and restored it, the Region lacks nothing of the others.
-        let is_wanted = is_restored_cluster || !self.control.is_restored(self.region);
-        let is_lost = is_wanted && is_of_installation(header, self.authorities);
+        let is_undecided = !self.control.is_restored(self.region) && is_of_installation(header, self.authorities);
+        let is_lost = is_restored_cluster || is_undecided;
         Ok(if is_lost { Writer::LostCluster } else { Writer::EarlierCluster })
     }
 
