@@ -49,8 +49,12 @@ impl Finding {
     pub const INCOMPLETE: &str = "incomplete";
     /// The name of the finding of a store that is new or a copy, until a leader has filled it.
     pub const NO_VOTE: &str = "no-vote";
+    /// The name of the finding of shared changes that only a backup has. `meridian region stop-waiting` ends it too.
+    pub const LOST_CHANGES: &str = "lost-changes";
     /// The name of the finding that `meridian region accept-files` ends.
     pub const FORMER_FILE: &str = "former-file";
+    /// The name of the finding of a secret that another Region has withdrawn. `meridian region accept-files` ends it too.
+    pub const OUTDATED_FILE: &str = "outdated-file";
 
     fn new(name: &'static str, impact: Impact, cause: String, next_step: impl Into<String>) -> Self {
         Self { name, impact, is_part_of_start: false, cause, next_step: next_step.into() }
@@ -277,18 +281,34 @@ fn of_files(it: &Condition) -> Vec<Finding> {
         let step = "Name the latest one in [root_key] and this one in [previous_root_key], and reload.";
         Finding::new("former-root-key", Impact::Unhealthy, cause, step)
     });
-    let others = it.former_files.iter().map(|kind| {
-        let (file, action) = match kind {
-            FileKind::Principals => ("principals file", "reload"),
-            FileKind::Recipient => ("backup recipient", "restart"),
-            FileKind::RootKey => ("root key", "reload"),
-        };
+
+    let former = it.former_files.iter().map(|kind| {
+        let (file, action) = file_and_action(*kind);
         let cause = format!("{region} has gone back to a {file} that it had replaced, so withdrawn secrets may work.");
         let step = format!(
-            "Put the later file in place again, and {action} the node. If you went back on purpose, run: meridian region \
-             accept-files {region}"
+            "If you went back on purpose, as by removing a principal, run `meridian region accept-files {region}`. If a \
+             snapshot or an old copy has brought the file back, put the later one in place again, and {action} the node."
         );
         Finding::new(Finding::FORMER_FILE, Impact::Unhealthy, cause, step)
     });
-    root_key.into_iter().chain(others).collect()
+
+    let outdated = it.outdated_files.iter().map(|kind| {
+        let (file, action) = file_and_action(*kind);
+        let cause = format!("The {file} of {region} still admits a secret that another Region has withdrawn.");
+        let step = format!(
+            "If that change was meant for all Regions, repeat it on this machine, and {action} the node. If the secret is safe \
+             and should stay, run: meridian region accept-files {region}"
+        );
+        Finding::new(Finding::OUTDATED_FILE, Impact::Unhealthy, cause, step)
+    });
+    root_key.into_iter().chain(former).chain(outdated).collect()
+}
+
+/// Returns the name of a file in sentences, and what makes a node read it again.
+const fn file_and_action(kind: FileKind) -> (&'static str, &'static str) {
+    match kind {
+        FileKind::Principals => ("principals file", "reload"),
+        FileKind::Recipient => ("backup recipient", "restart"),
+        FileKind::RootKey => ("root key", "reload"),
+    }
 }

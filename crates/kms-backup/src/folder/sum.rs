@@ -60,7 +60,7 @@ impl Sum {
     /// Adds the next file. `is_first` says that its store has lacked nothing that an earlier one has written.
     pub(super) fn add(
         &mut self,
-        Opened { file, signed, content, whole }: Opened,
+        Opened { file, mut signed, content, whole }: Opened,
         is_first: bool,
     ) -> Result<(), ReadError> {
         let (origin, is_stamped) = (signed.header.origin, signed.header.signing_key_id.is_some());
@@ -80,6 +80,9 @@ impl Sum {
             Content::Full(backup) => self.full(*backup, &mut rows)?,
             Content::Changes(records) => records.into_iter().for_each(|record| self.change(record, &mut rows)),
         }
+        // The later files of a store that has gone back do not know of the withdrawal.
+        signed.header.secret_withdrawn_at =
+            signed.header.secret_withdrawn_at.max(self.signed.header.secret_withdrawn_at);
         (self.signed, self.open) = (signed, Some((file, rows)));
         self.coverage.add(whole);
         Ok(())

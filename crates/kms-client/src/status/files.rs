@@ -1,4 +1,4 @@
-//! Principals files and recipients that differ between Regions. They do during every change, so this is no finding.
+//! Principals files and recipients that differ between Regions. They may do so on purpose, so only a withdrawn secret is a finding.
 
 use super::{StatusAnswer, answered};
 use kms_core::control::FileKind;

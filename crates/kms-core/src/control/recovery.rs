@@ -41,6 +41,7 @@ impl RegionRecovery {
         Self {
             fingerprints: self.fingerprints.clone(),
             cluster_restore: self.cluster_restore.clone(),
+            secrets: Secrets { withdrawn_at: self.secrets.withdrawn_at, ..Secrets::default() },
             ..Self::default()
         }
     }

@@ -45,6 +45,8 @@ pub struct Condition {
     pub missing: Option<Missing>,
     /// Whether its cluster was restored from a lost one that had this Region, and the Region itself was not.
     pub awaits_restore: bool,
+    /// The changes that its backups have, and that the control log has lost.
+    pub lost_changes: Vec<String>,
     /// Whether the cluster has an audit mirror that has never fetched this node's log.
     pub lacks_mirror: bool,
     /// Its backup folder.
@@ -53,6 +55,8 @@ pub struct Condition {
     pub has_former_root_key: bool,
     /// The other kinds of file of which it uses one that it has replaced.
     pub former_files: Vec<FileKind>,
+    /// Its files with a secret that another Region has withdrawn.
+    pub outdated_files: BTreeSet<FileKind>,
 }
 
 /// A listener for callers that has a certificate of its own.

@@ -2,8 +2,11 @@
 
 use super::{Condition, Finding, Folder, Impact, Missing, Start};
 
+/// Most lost changes that a finding names.
+const CHANGES_NAMED: usize = 20;
+
 pub(super) fn findings(it: &Condition) -> Vec<Finding> {
-    let mut all: Vec<Finding> = incomplete(it).into_iter().collect();
+    let mut all: Vec<Finding> = incomplete(it).into_iter().chain(lost_changes(it)).collect();
     let (region, Some(folder)) = (&it.region, &it.folder) else { return all };
     let directory = &folder.directory;
     let mut add = |name, cause, step: &str| all.push(Finding::new(name, Impact::Unhealthy, cause, step));
@@ -33,20 +36,39 @@ pub(super) fn findings(it: &Condition) -> Vec<Finding> {
         );
         let step = format!(
             "If those changes are the Region's own, merge them: `meridian restore {directory} --identity FILE --to \
-             {region}`. If a clone made them, stop it, and move those files to another folder."
+             {region}`. Only if a clone made them, stop it, and keep those files in another folder."
         );
         add("second-writer", cause, &step);
     }
     if !folder.of_later_cluster.is_empty() {
         let cause = format!(
-            "Another cluster of the same name, such as a restore test, has written to the backup folder of {region} \
-             (generation {}). It began later than this one, and the Region lacks nothing because of it.",
+            "Another cluster of the same name began after this one, and has written to the backup folder of {region} \
+             (generation {}). It may be a test, or a successor that has served callers while this store was away.",
             folder.of_later_cluster.join(", ")
         );
-        let step = format!("Stop that cluster, and move those files from {directory} to another folder.");
+        let step = format!(
+            "Compare the two: `meridian restore {directory} --identity FILE --test`. If it has served callers, those files \
+             may have the only copy of keys and revocations: leave them, and continue with that cluster. Only if it was a \
+             test, stop it, and keep its files in another folder."
+        );
         add("second-writer", cause, &step);
     }
     all
+}
+
+fn lost_changes(condition: &Condition) -> Option<Finding> {
+    let Condition { region, lost_changes, .. } = condition;
+    let named = lost_changes.chunks(CHANGES_NAMED).next()?.join("; ");
+    let more = match lost_changes.len().saturating_sub(CHANGES_NAMED) {
+        0 => String::new(),
+        more => format!("; and {more} more"),
+    };
+
+    let cause = format!(
+        "The backups of {region} have changes that the cluster has lost, so withdrawn access may work: {named}{more}."
+    );
+    let step = format!("Repeat those changes. Then confirm that: meridian region stop-waiting {region}");
+    Some(Finding::new(Finding::LOST_CHANGES, Impact::Unhealthy, cause, step))
 }
 
 fn incomplete(condition: &Condition) -> Option<Finding> {
@@ -94,7 +116,7 @@ fn way_to_complete(condition: &Condition, folder: &Folder) -> String {
     } else if folder.has_unmerged_files {
         format!("The folder has changes from an earlier store. Restore them: `{own_folder}`.")
     } else if condition.folder.is_some() {
-        "Mount the latest backup folder of the Region.".to_owned()
+        "Mount the latest backup folder of the Region, or restore a later copy of it.".to_owned()
     } else {
         format!("Restore its newest backups: `{}`.", restore("BACKUP"))
     };

@@ -16,7 +16,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 30] = [
+const FAULTS: [(Fault, &str, Impact); 32] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -45,6 +45,8 @@ const FAULTS: [(Fault, &str, Impact); 30] = [
     (|it| it.cloned_regions = vec![why()], "second-node", Impact::Unhealthy),
     (|it| it.expired_certificates = vec![Listener::Api], "certificate-expired", Impact::Unhealthy),
     (|it| it.awaits_restore = true, "incomplete", Impact::Degraded),
+    (|it| it.lost_changes = vec![why()], "lost-changes", Impact::Unhealthy),
+    (|it| it.outdated_files = [FileKind::Recipient].into(), "outdated-file", Impact::Unhealthy),
     (|it| it.lacks_mirror = true, "not-mirrored", Impact::Unhealthy),
     (|it| folder(it).of_later_cluster = vec![why()], "second-writer", Impact::Unhealthy),
 ];

@@ -5,6 +5,7 @@ mod fields;
 use super::private_file::read_private_text;
 use super::{ConfigError, NodeConfig, Problem};
 use fields::{Field, Section};
+use kms_core::control::SecretId;
 use kms_crypto::SecretAccessKey;
 use kms_files::text_file;
 use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
@@ -45,6 +46,13 @@ pub struct Principal {
 }
 
 impl Principal {
+    /// Identifies the access key with its secret, whatever the principal may do.
+    pub(crate) fn secret_id(&self) -> SecretId {
+        let hash =
+            Sha256::new().chain_update(&self.access_key).chain_update(":").chain_update(self.secret_key.expose());
+        SecretId::of(&hash.finalize().into())
+    }
+
     /// Returns the identity of the principal, with the access key if it signs requests, without one if it has a
     /// certificate.
     pub fn identity(&self, access_key_id: Option<&str>) -> kms_service::Identity {

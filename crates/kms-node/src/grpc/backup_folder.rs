@@ -102,8 +102,9 @@ impl BackupFolderService {
         let files = status.unrestored_generations.iter().chain(&status.foreign_generations).take(ITEMS_MAX);
         let is_awaited = self.handles.control.state().awaits_restore(self.handles.service.region());
         let part = is_awaited.then(|| "the Region's part of the lost cluster".to_owned());
-        let all: Vec<String> =
+        let mut all: Vec<String> =
             part.into_iter().chain(period).chain(files.map(|it| format!("generation {it}"))).collect();
+        all.extend(self.handles.backups.reached.lost.items());
         let unknown = || vec!["changes of which the cluster has no record".to_owned()];
         Elements::new().texts(Member::ACCEPTED_LOSSES, if all.is_empty() { unknown() } else { all })
     }
@@ -119,6 +120,7 @@ fn founder(founder: pb::Founder) -> Result<kms_control::Member, Status> {
 fn give_up(handles: &Handles) -> Result<(), StoreError> {
     let recorded = handles.control.state().positions(handles.service.region());
     handles.backups.reached.give_up(&recorded, handles.clock.now())?;
+    handles.backups.reached.lost.accept()?;
     handles.backups.folder.as_ref().map_or(Ok(()), |folder| folder.clear_suspicion())
 }
 

@@ -9,7 +9,7 @@ use kms_audit::{Elements, Member};
 use kms_control::{ControlRole, ControlStatus, MemberPart};
 use kms_core::control::{
     ControlBody, ControlOutcome, ControlState, FileKind, HolderStatus, KeySet, MemberEntry, MemberStanding,
-    MembershipBody, NewMember, RegionRole,
+    MembershipBody, NewMember, RecoveryBody, RegionRole,
 };
 use kms_core::recovery::copies::{Copies, Departure, LossPlan};
 use kms_proto::cluster::v1 as pb;
@@ -202,12 +202,19 @@ impl Members for MembersService {
         request: Request<pb::AcceptFilesRequest>,
     ) -> Result<Response<pb::AcceptFilesResponse>, Status> {
         let accept = async |_request| {
-            let files = self.handles.member.fingerprints.former_files(&self.handles.control.state());
-            let kinds = files.keys().map(|kind| kind.as_str().to_owned()).collect();
-            if !files.is_empty() {
-                super::own_entry::report(&self.handles, kms_core::control::RecoveryBody::ReportFingerprints(files))
-                    .await?;
+            let state = self.handles.control.state();
+            let former = self.handles.member.fingerprints.former_files(&state);
+            let mut accepted = self.handles.member.fingerprints.outdated_files(&state);
+
+            if !accepted.is_empty() {
+                super::own_entry::report(&self.handles, RecoveryBody::AcceptSecrets).await?;
             }
+            if !former.is_empty() {
+                accepted.extend(former.keys());
+                super::own_entry::report(&self.handles, RecoveryBody::ReportFingerprints(former)).await?;
+            }
+
+            let kinds = accepted.iter().map(|kind| kind.as_str().to_owned()).collect();
             Ok(pb::AcceptFilesResponse { kinds })
         };
         Call::change("AcceptFiles", Elements::new()).make(&self.handles, request, accept).await

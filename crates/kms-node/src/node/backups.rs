@@ -5,6 +5,7 @@ pub(crate) mod backup_folder;
 pub(crate) mod history;
 pub(crate) mod installation;
 mod ledger;
+mod lost_changes;
 pub(crate) mod positions;
 mod receipt;
 pub(crate) mod reporter;

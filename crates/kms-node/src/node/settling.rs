@@ -114,7 +114,9 @@ impl Handles {
         if level >= FormatLevel::SIGNING_KEYS && entry.recovery.wrapped_keys.is_empty() {
             return Some("stores its own keys in the control log");
         }
-        if level >= FormatLevel::STAMPS && !self.member.fingerprints.are_reported(entry) {
+        let fingerprints = &self.member.fingerprints;
+        let lacks_secrets = level >= FormatLevel::STABLE && fingerprints.unreported_secrets(entry).is_some();
+        if lacks_secrets || level >= FormatLevel::STAMPS && !fingerprints.are_reported(entry) {
             return Some("reports the fingerprints of its files");
         }
         if self.backups.folder.as_ref().is_some_and(|folder| folder.is_opening()) {

@@ -60,10 +60,12 @@ impl Handles {
             needs_directory: principals.file.load().all.is_empty() || self.process.config.lock().xks.is_some(),
             missing: self.missing_changes(),
             awaits_restore: state.awaits_restore(region),
+            lost_changes: self.backups.reached.lost.items(),
             lacks_mirror: self.audit.mirror.is_overdue(),
             folder,
             has_former_root_key: self.member.fingerprints.has_former_root_key(),
             former_files: self.member.fingerprints.former_files(&state).into_keys().collect(),
+            outdated_files: self.member.fingerprints.outdated_files(&state),
         }
     }
 

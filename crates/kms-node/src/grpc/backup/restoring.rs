@@ -100,6 +100,12 @@ async fn restore_request(
         handles.backups.reporter.note_present_state(handles.clock.now()).map_err(internal)?;
     }
 
+    if !request.new_cluster {
+        let lost = &handles.backups.reached.lost;
+        let items = restored.shared.iter().filter(|item| item.fate() == pb::ItemFate::Lost);
+        lost.add(items.map(|item| item.item.clone())).map_err(internal)?;
+        lost.add_withdrawal(&header, &handles.control.state()).map_err(internal)?;
+    }
     record_step(handles, &header, request, is_second_cluster).await?;
     Ok(withheld.report(restored))
 }

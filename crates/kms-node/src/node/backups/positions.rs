@@ -9,6 +9,7 @@
 //! ```
 
 use super::ledger::{Ledger, batches_key, reported_row};
+use super::lost_changes::LostChanges;
 use kms_core::control::{Fork, OwnGeneration, Position, Positions};
 use kms_core::recovery::backup::{Coverage, Reach};
 use kms_proto::regional_codec::Row;
@@ -23,6 +24,8 @@ const OWN_KEY: &[u8] = &[0x0c];
 #[derive(Debug)]
 pub(crate) struct Reached {
     pub(crate) ledger: Ledger,
+    /// What it has seen in its backups, and cannot reach.
+    pub(crate) lost: LostChanges,
     /// The latest changes that callers have made in this store.
     own: Mutex<Positions>,
     /// The generation of the changes that miss the folder, or have none. It has no files, so only a backup of the whole state
@@ -43,6 +46,7 @@ impl Reached {
         let ledger = Ledger(std::sync::Arc::clone(store));
         Ok(Self {
             ledger,
+            lost: LostChanges::open(store)?,
             own: Mutex::new(Positions(own.collect())),
             unfiled_generation: Mutex::default(),
             batch_in_progress: Mutex::default(),

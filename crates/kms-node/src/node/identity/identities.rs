@@ -5,7 +5,7 @@ use crate::config::{Principal, principals_fingerprint};
 use crate::node::process::beat;
 use arc_swap::ArcSwap;
 use kms_aws::DuplicateAccessKey;
-use kms_core::control::ControlChange;
+use kms_core::control::{ControlChange, SecretId};
 use kms_service::{Identities, Identity, Keyring, PublishedState, Service, Sessions};
 use kms_types::Partition;
 use parking_lot::Mutex;
@@ -41,6 +41,8 @@ pub(crate) struct FilePrincipals {
     pub(crate) fingerprint: String,
     /// The fingerprints of the files since the start from which this one follows by the removal of principals alone.
     pub(crate) reduced_from: BTreeSet<String>,
+    /// The secrets of the file.
+    pub(crate) secrets: BTreeSet<SecretId>,
     /// Identifies each principal with its secret.
     digests: BTreeSet<[u8; 32]>,
 }
@@ -57,6 +59,7 @@ impl FilePrincipals {
             all: all.collect(),
             fingerprint: principals_fingerprint(principals),
             reduced_from: BTreeSet::new(),
+            secrets: principals.iter().map(Principal::secret_id).collect(),
             digests: principals.iter().map(|principal| principal.digest).collect(),
         }
     }

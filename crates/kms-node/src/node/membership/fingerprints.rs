@@ -3,13 +3,16 @@
 use crate::config::NodeConfig;
 use crate::node::identity::identities::KnownPrincipals;
 use crate::node::key_hierarchy::region_keys::{self, root};
-use kms_core::control::{ClusterFingerprints, ControlState, FileKind, Fingerprints, RegionEntry, RegionRole};
+use kms_core::control::{
+    ClusterFingerprints, ControlState, FileKind, Fingerprints, RegionEntry, RegionRole, SECRETS_MAX, SecretId,
+    SecretsInUse,
+};
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1 as pb;
 use kms_store::Store;
 use kms_types::RegionName;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The root key that opens the store.
@@ -27,8 +30,8 @@ pub(crate) struct OwnFingerprints {
     region: RegionName,
     /// `None` on a witness.
     principals: Option<Arc<KnownPrincipals>>,
-    /// Empty without a backup folder.
-    recipient: String,
+    /// `None` without a backup folder.
+    recipient: Option<[u8; 32]>,
     /// `None` until the root key has been compared with the control log.
     pub(super) root_key: Mutex<Option<RootKeyUse>>,
 }
@@ -43,7 +46,7 @@ impl OwnFingerprints {
         Self {
             region,
             principals: (role == RegionRole::Full).then(|| Arc::clone(principals)),
-            recipient: recipient.map(|it| hex::encode(it.fingerprint())).unwrap_or_default(),
+            recipient: recipient.map(BackupRecipient::fingerprint),
             root_key: Mutex::default(),
         }
     }
@@ -56,7 +59,7 @@ impl OwnFingerprints {
         }
         if let Some(principals) = &self.principals {
             all.insert(FileKind::Principals, principals.file.load().fingerprint.clone());
-            all.insert(FileKind::Recipient, self.recipient.clone());
+            all.insert(FileKind::Recipient, self.recipient.map(hex::encode).unwrap_or_default());
         }
         all
     }
@@ -95,6 +98,26 @@ impl OwnFingerprints {
         let mut files = self.to_report(&entry.recovery.fingerprints);
         files.retain(|kind, own| entry.recovery.fingerprints.present(*kind).unwrap_or_default() != own.as_str());
         files
+    }
+
+    /// Returns the secrets in the files in use; `None` on a witness.
+    fn secrets(&self) -> Option<SecretsInUse> {
+        let principals = self.principals.as_ref()?.file.load().secrets.iter().copied().take(SECRETS_MAX).collect();
+        Some(SecretsInUse { principals, recipient: self.recipient.as_ref().map(SecretId::of) })
+    }
+
+    /// Returns the secrets in use, unless the Region's entry has them. Those of a former file are not reported, because the later
+    /// secrets would count as withdrawn.
+    pub(crate) fn unreported_secrets(&self, entry: &RegionEntry) -> Option<SecretsInUse> {
+        let secrets = self.secrets()?;
+        let is_news =
+            secrets != entry.recovery.secrets.in_use && self.gone_back(&entry.recovery.fingerprints).is_empty();
+        is_news.then_some(secrets)
+    }
+
+    /// Returns the files in use with a secret that another Region has withdrawn.
+    pub(crate) fn outdated_files(&self, state: &ControlState) -> BTreeSet<FileKind> {
+        state.outdated_files(&self.region, &self.secrets().unwrap_or_default())
     }
 
     /// Returns whether all files have been examined, and the Region's entry has their fingerprints.

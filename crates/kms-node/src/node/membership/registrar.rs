@@ -266,11 +266,16 @@ impl Registrar {
         Ok(STEP_PAUSE)
     }
 
-    /// Reports the files that are not the ones in the entry.
+    /// Reports the files and secrets that are not the ones in the entry.
     async fn report_fingerprints(&self, entry: &RegionEntry) {
         let changed = self.parts.fingerprints.unreported(entry);
         if !changed.is_empty() && self.parts.control.state().format_level() >= FormatLevel::STAMPS {
             self.propose(ControlBody::Recovery(RecoveryBody::ReportFingerprints(changed))).await;
+        }
+        if self.parts.control.state().format_level() >= FormatLevel::STABLE
+            && let Some(secrets) = self.parts.fingerprints.unreported_secrets(entry)
+        {
+            self.propose(ControlBody::Recovery(RecoveryBody::ReportSecrets(secrets))).await;
         }
     }
 

@@ -1,4 +1,4 @@
-//! `meridian region accept-files`: confirms that a Region has gone back to a former file on purpose.
+//! `meridian region accept-files`: confirms that a Region uses a former or outdated file on purpose.
 
 use crate::cli::confirm::confirm;
 use crate::output::{self, Format};
@@ -10,8 +10,8 @@ use serde_json::json;
 
 /// Confirm that a Region uses a former principals file or backup recipient on purpose.
 ///
-/// Until then `meridian status` reports `former-file`, because a snapshot can bring back a secret that was stolen. Run this
-/// command only if every secret in the former file is safe. The audit log records who accepted it.
+/// Until then `meridian status` reports `former-file` or `outdated-file`, because the file may have a stolen secret. Run this
+/// command only if every secret in the file is safe. The audit log records who accepted it.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   meridian region accept-files eu-west-1 --cluster prod")]
@@ -26,7 +26,7 @@ pub(super) struct AcceptFilesArgs {
 pub(super) async fn run(client: &Client, args: &AcceptFilesArgs, format: Format) -> anyhow::Result<()> {
     let region = client.known(&args.region)?;
     let mut findings = client.status_of(&region).await?.verdict();
-    findings.retain(|finding| finding.name == Finding::FORMER_FILE);
+    findings.retain(|finding| [Finding::FORMER_FILE, Finding::OUTDATED_FILE].contains(&finding.name.as_str()));
 
     let mut accepted = Vec::new();
     if !findings.is_empty() {

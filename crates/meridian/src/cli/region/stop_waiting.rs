@@ -9,8 +9,8 @@ use serde_json::json;
 
 /// Accept the loss of the changes that a Region lacks from its backup folder.
 ///
-/// Until then `meridian status` ends with 69, and a Region that restores itself answers with a retryable error for keys and
-/// aliases that it does not know. Afterwards clients such as Terraform may create them again, and access that was revoked by a
+/// Until then `meridian status` reports `incomplete` or `lost-changes`, and the Region may answer with a retryable error for keys
+/// and aliases that it does not know. Afterwards clients such as Terraform may create them again, and access that was revoked by a
 /// lost change works. The audit log records who accepted what. The Region still merges files that turn up later.
 #[derive(Debug, Args)]
 pub(super) struct StopWaitingArgs {
@@ -25,10 +25,14 @@ pub(super) async fn run(client: &Client, args: &StopWaitingArgs, format: Format)
     let region = client.known(&args.region)?;
     crate::cli::restore::found_again(client, args.yes).await?;
     let status = client.status_of(&region).await?;
-    let lack = status.verdict().into_iter().find(|finding| finding.name == Finding::INCOMPLETE);
-    let waited = lack.is_some() || status.backup_folder.is_some_and(|folder| folder.waits);
+    let mut losses = status.verdict();
+    losses.retain(|finding| [Finding::INCOMPLETE, Finding::LOST_CHANGES].contains(&finding.name.as_str()));
+
+    let waited = !losses.is_empty() || status.backup_folder.is_some_and(|folder| folder.waits);
     if waited {
-        lack.iter().filter(|_| format == Format::Table).for_each(|finding| output::line(&finding.cause));
+        if format == Format::Table {
+            losses.iter().for_each(|finding| output::line(&finding.cause));
+        }
         confirm(&format!("Give up the changes that {region} lacks?"), args.yes)?;
         restore::stop_waiting(client, &region).await?;
         crate::cli::restore::await_full_backup(client, &region).await;

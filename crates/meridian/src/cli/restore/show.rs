@@ -154,7 +154,11 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
         CHECKED_MAX,
         "are skipped, because they were deleted since or the backup lacks their secret",
     );
-    add(&items(ItemFate::Lost), CHECKED_MAX, "were added or changed in the lost Regions only; repeat these changes");
+    add(
+        &items(ItemFate::Lost),
+        CHECKED_MAX,
+        "were added or changed in the lost Regions only; repeat these changes, and confirm that with `meridian region stop-waiting`",
+    );
     let counts = [
         (found.aliases.len() as u64, format!("aliases {return_}")),
         (found.grants.len() as u64, format!("grants {return_}")),

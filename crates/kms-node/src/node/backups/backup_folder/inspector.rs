@@ -237,7 +237,7 @@ impl Inspector {
         if last.is_some_and(|last| !is_certain || last.ended.elapsed() < last.pause) {
             return Ok(false);
         }
-        let pass = Pass { source, files, is_certain, progress: &|| folder.progress() };
+        let pass = Pass { source, files, lost: &folder.reached.lost, is_certain, progress: &|| folder.progress() };
         let outcome = pass.run(survey, &input.0.keys().copied().collect(), &self.runtime);
         let (is_partial, keeps_files) =
             outcome.as_ref().map_or((true, false), |it| (it.is_partial, it.has_skipped_key));
@@ -249,7 +249,9 @@ impl Inspector {
         };
         let (summary, problems, merged) = match outcome {
             Ok(outcome) => {
-                (found.as_deref().unwrap_or("nothing was missing").to_owned(), outcome.problems(), outcome.merged)
+                let problems = outcome.problems();
+                let nothing = if problems.is_empty() { "nothing was missing" } else { "nothing was restored" };
+                (found.as_deref().unwrap_or(nothing).to_owned(), problems, outcome.merged)
             }
             Err(error) => {
                 ("it was interrupted and will continue".to_owned(), vec![format!("{error:#}")], Coverage::default())

@@ -217,7 +217,12 @@ impl Keeper {
         };
         let (file, taken_at) = (FolderFile { kind: Kind::Full, ..changes }, snapshot.header.origin.taken_at);
         let is_stamped = snapshot.header.signing_key_id.is_some();
-        let removable = survey.removable(file, taken_at, is_stamped);
+        let mut removable = survey.removable(file, taken_at, is_stamped);
+        if !self.folder.reached.lost.items().is_empty() {
+            // The merged files have the only copy of those changes.
+            removable
+                .retain(|file| survey.0.iter().any(|entry| entry.file == *file && entry.standing == Standing::Written));
+        }
         let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
         let covered = Coverage { files: covered.map(|it| (self.files.name(it.file), it.bytes)).collect(), positions };
         snapshot.header = self.marked(snapshot.header);

@@ -2,13 +2,14 @@
 
 use super::survey::Survey;
 use crate::node::backups::backup_file::BackupSource;
+use crate::node::backups::lost_changes::LostChanges;
 use crate::signatures::RegionKeys;
 use kms_audit::{ServiceEvent, Signature, SigningKeyId, Verifier as _};
 use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::restore::{Batch, Consent, Fate, KeyReport, SharedFate, Stamping, Terms};
 use kms_proto::backup_codec::{BackupHeader, signed_bytes};
-use kms_service::{AuditDetails, KmsError, Materials, OfferedKey, RestoredItem};
+use kms_service::{AuditDetails, Materials, OfferedKey, RestoredItem};
 use kms_types::KeyId;
 use std::collections::BTreeSet;
 use tokio::runtime::Handle;
@@ -24,6 +25,7 @@ const PROBLEMS_MAX: usize = 20;
 pub(super) struct Pass<'a> {
     pub(super) source: &'a BackupSource,
     pub(super) files: &'a RegionFiles,
+    pub(super) lost: &'a LostChanges,
     /// Whether the Region knows the present state of the cluster; see [`Terms::is_certain`].
     pub(super) is_certain: bool,
     /// Is called often, unless the volume hangs.
@@ -81,6 +83,12 @@ impl Pass<'_> {
         let reader = FolderReader { files: self.files, opening, is_own, progress: self.progress, reads_covered: false };
         let listed: Vec<_> = survey.0.iter().map(|entry| entry.file).collect();
         let folder = reader.read(&listed, |file| wanted.contains(&file.generation))?;
+        if self.is_certain {
+            for (_, signed) in &folder.signatures {
+                self.lost.add_withdrawal(&signed.header, &source.control.state())?;
+            }
+        }
+
         let is_partial = folder.is_partial(|_| true);
         let problems = folder.damage.into_iter().chain(folder.locked.into_iter().map(|(_, why)| why)).collect();
         let mut outcome = Outcome { is_partial, problems, ..Outcome::default() };
@@ -94,7 +102,7 @@ impl Pass<'_> {
         Ok(outcome)
     }
 
-    async fn merge(&self, backup: &Backup, outcome: &mut Outcome) -> Result<(), KmsError> {
+    async fn merge(&self, backup: &Backup, outcome: &mut Outcome) -> anyhow::Result<()> {
         let restore = |shared: Option<&SharedBackup>| {
             let terms = Terms::new(backup.signed.header.origin, Stamping::Recorded);
             let landmarks = shared.map(|state| state.landmarks([]));
@@ -110,7 +118,10 @@ impl Pass<'_> {
                     let restore = restore(Some(state));
                     for part in &parts {
                         let agreed = restore.plan_shared(part).iter().map(|it| it.item.to_string()).collect();
-                        restore.restore_shared(part, &agreed).await?.iter().for_each(|item| outcome.add_item(item));
+                        let items = restore.restore_shared(part, &agreed).await?;
+                        let lost = items.iter().filter(|restored| restored.fate == SharedFate::Lost);
+                        self.lost.add(lost.map(|restored| restored.item.to_string()))?;
+                        items.iter().for_each(|item| outcome.add_item(item));
                     }
                 }
                 Batch::EndOfShared(state) if !outcome.is_incomplete => restore(Some(state)).finish_shared().await?,
@@ -193,7 +204,7 @@ impl Outcome {
         match (obstacle, fate) {
             (Some(obstacle), _) => self.problems.push(format!("{item} is not as the folder has it: {obstacle}")),
             (None, SharedFate::Lost) => {
-                self.problems.push(format!("{item} was added or changed in the lost Regions only"))
+                self.problems.push(format!("{item} has a change that the control log has lost"))
             }
             (None, SharedFate::Replaced | SharedFate::Deleted) => self.withdrawn += 1,
             (None, _) => {}
