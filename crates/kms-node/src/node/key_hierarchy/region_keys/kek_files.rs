@@ -26,12 +26,12 @@ pub(in crate::node) fn directory(data_dir: &Path) -> PathBuf {
     data_dir.join(DIRECTORY)
 }
 
-/// A file beside the wrapped KEKs, as it was read.
+/// The file of a wrapped KEK, as it was read.
 #[derive(Debug)]
 pub(super) struct KekFile {
     pub(super) path: PathBuf,
-    /// The epoch in its name; `None` for a name that this program does not give.
-    pub(super) epoch: Option<KekEpoch>,
+    /// The epoch in its name.
+    pub(super) epoch: KekEpoch,
     pub(super) wrapped: Vec<u8>,
     /// Whether its destruction had begun.
     pub(super) is_condemned: bool,
@@ -63,14 +63,13 @@ impl KekFiles {
     /// Fails when a file cannot be read.
     pub(super) fn read(&self) -> io::Result<Vec<KekFile>> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.directory)? {
-            let path = entry?.path();
+        for (path, epoch) in own_files(&self.directory)? {
             let kind = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
             if kind == "new" || kind == DESTROYED && !path.with_extension(KEK).exists() {
                 fs::remove_file(&path)?;
-            } else if kind != DESTROYED && kind != NEXT {
+            } else if kind == KEK {
                 let is_condemned = path.with_extension(DESTROYED).exists();
-                files.push(KekFile { epoch: epoch_of(&path), wrapped: read_short(&path)?, is_condemned, path });
+                files.push(KekFile { epoch, wrapped: read_short(&path)?, is_condemned, path });
             }
         }
         Ok(files)
@@ -81,14 +80,13 @@ impl KekFiles {
     /// # Errors
     /// Fails when a file cannot be read.
     pub(crate) fn peek(data_dir: &Path) -> io::Result<Vec<Vec<u8>>> {
-        let entries = match fs::read_dir(directory(data_dir)) {
+        let entries = match own_files(&directory(data_dir)) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(error) => return Err(error),
         };
         let mut wrapped = Vec::new();
-        for entry in entries {
-            let path = entry?.path();
+        for (path, _) in entries {
             if path.extension().is_some_and(|extension| extension == KEK || extension == NEXT) {
                 wrapped.push(read_short(&path)?);
             }
@@ -112,8 +110,7 @@ impl KekFiles {
     /// Ends a change of the root key. Each file of [`Self::write_next`] replaces the present one if `is_in_force` accepts
     /// it, and is destroyed otherwise. A crash leaves the rest for the next call.
     pub(super) fn settle(&self, is_in_force: impl Fn(&[u8]) -> bool) -> io::Result<()> {
-        for entry in fs::read_dir(&self.directory)?.collect::<io::Result<Vec<_>>>()? {
-            let next = entry.path();
+        for (next, _) in own_files(&self.directory)? {
             if next.extension().is_none_or(|extension| extension != NEXT) {
                 continue;
             }
@@ -164,7 +161,7 @@ impl KekFiles {
     /// Fails when the disk does.
     pub(crate) fn destroy_all(&self) -> io::Result<()> {
         self.settle(|_| false)?;
-        self.read()?.iter().filter_map(|file| file.epoch).try_for_each(|epoch| self.destroy(epoch))
+        self.read()?.iter().try_for_each(|file| self.destroy(file.epoch))
     }
 
     /// Removes the record that the destruction of an epoch has begun. No record is no error.
@@ -207,6 +204,18 @@ fn read_short(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
+/// Lists the files that are named after an epoch. Other programs leave files too, such as `.DS_Store` and `._0000000001.kek`.
+fn own_files(directory: &Path) -> io::Result<Vec<(PathBuf, KekEpoch)>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)? {
+        let path = entry?.path();
+        if let Some(epoch) = epoch_of(&path) {
+            files.push((path, epoch));
+        }
+    }
+    Ok(files)
+}
+
 fn epoch_of(path: &Path) -> Option<KekEpoch> {
     path.file_stem()?.to_str()?.parse().ok().map(KekEpoch)
 }
@@ -232,6 +241,21 @@ mod tests {
         assert_eq!(KekFiles::peek(directory.path()).unwrap(), [b"two".to_vec()]);
     }
 
+    #[test]
+    fn the_files_of_other_programs_are_left_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = KekFiles::open(directory.path()).unwrap();
+        files.write(KekEpoch(1), b"one").unwrap();
+        let strays = [".DS_Store", "._0000000001.kek", "._0000000001.next", "0000000001.txt", "notes.new"];
+        strays.iter().for_each(|name| fs::write(files.directory.join(name), [0; 6148]).unwrap());
+        fs::create_dir(files.directory.join("@eaDir")).unwrap();
+
+        files.settle(|_| false).unwrap();
+        assert_eq!(bytes(&files), [b"one"]);
+        assert_eq!(KekFiles::peek(directory.path()).unwrap(), [b"one"]);
+        assert!(strays.iter().all(|name| files.directory.join(name).exists()));
+    }
+
     fn bytes(files: &KekFiles) -> Vec<Vec<u8>> {
         let mut read: Vec<_> = files.read().unwrap().into_iter().map(|file| file.wrapped).collect();
         read.sort();
@@ -246,7 +270,7 @@ mod tests {
         let marker = directory.path().join("region-keks/0000000001.destroyed");
         fs::write(&marker, b"").unwrap();
         let [file] = files.read().unwrap().try_into().unwrap();
-        assert_eq!((file.epoch, file.is_condemned), (Some(KekEpoch(1)), true));
+        assert_eq!((file.epoch, file.is_condemned), (KekEpoch(1), true));
         files.destroy(KekEpoch(1)).unwrap();
         assert_eq!(fs::read_dir(&files.directory).unwrap().count(), 0);
         // A crash between the removal of the two files.

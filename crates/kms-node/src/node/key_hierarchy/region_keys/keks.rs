@@ -36,10 +36,7 @@ pub(super) fn open(store: &dyn Store, files: &KekFiles, root: &RootKey, region: 
     }
     for (file, opened) in doubtful {
         let path = file.path.display();
-        let Some(epoch) = file.epoch else {
-            tracing::warn!(file = %path, "this file beside the Region KEKs is none of them; it is ignored");
-            continue;
-        };
+        let epoch = file.epoch;
         if !keks.is_empty() && !is_needed(store, epoch)? {
             files.destroy(epoch)?;
             tracing::info!(epoch = epoch.0, "finished the interrupted destruction of an old Region KEK");
