@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 30] = [
+const OURS: [(&str, &[&str]); 31] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -69,6 +69,7 @@ const OURS: [(&str, &[&str]); 30] = [
             "kms-types",
         ],
     ),
+    ("kms-aws-client", &["kms-client", "kms-crypto", "kms-files", "kms-proto", "kms-types"]),
     ("kms-console", &["kms-audit", "kms-client", "kms-proto", "kms-types"]),
     (
         "meridian",
@@ -76,6 +77,7 @@ const OURS: [(&str, &[&str]); 30] = [
             "kms-agent",
             "kms-audit",
             "kms-aws",
+            "kms-aws-client",
             "kms-backup",
             "kms-client",
             "kms-console",
@@ -96,12 +98,13 @@ const OURS: [(&str, &[&str]); 30] = [
             "kms-types",
         ],
     ),
-    ("kms-drill", &["kms-audit", "kms-backup", "kms-client", "kms-files", "kms-proto", "kms-types"]),
+    ("kms-drill", &["kms-audit", "kms-aws-client", "kms-backup", "kms-client", "kms-files", "kms-proto", "kms-types"]),
     (
         "kms-dev",
         &[
             "kms-agent",
             "kms-aws",
+            "kms-aws-client",
             "kms-client",
             "kms-core",
             "kms-crypto",
@@ -120,7 +123,7 @@ const OURS: [(&str, &[&str]); 30] = [
     ("kms-failover", &[]),
     (
         "kms-agent",
-        &["kms-aws", "kms-crypto", "kms-failover", "kms-files", "kms-http", "kms-service", "kms-tls", "kms-types"],
+        &["kms-aws", "kms-aws-client", "kms-crypto", "kms-failover", "kms-http", "kms-service", "kms-tls", "kms-types"],
     ),
     ("kms-kubernetes", &["kms-failover", "kms-files", "kms-http", "kms-proto", "kms-tls", "kms-types"]),
     ("kms-sim", &["kms-core", "kms-proto", "kms-types"]),
@@ -138,20 +141,20 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
     ("kms-crypto", &["kms-enclave-sim"]),
     ("kms-service", &["kms-enclave-sim"]),
     ("kms-web-identity", &["kms-enclave-sim"]),
-    ("meridian-tests", &["kms-agent", "kms-aws", "kms-http", "kms-policy", "kms-service"]),
+    ("meridian-tests", &["kms-aws", "kms-aws-client", "kms-http", "kms-policy", "kms-service"]),
 ];
 
 /// Libraries that only these crates may import, including their tests.
 const OWNERS: [(&str, &[&str]); 23] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
-    ("rustls", &["kms-drill", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
-    ("tokio-rustls", &["kms-agent", "kms-dev", "kms-drill", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
+    ("rustls", &["kms-aws-client", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
+    ("tokio-rustls", &["kms-agent", "kms-dev", "kms-aws-client", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
     ("rcgen", &["kms-enclave-sim", "kms-tls", "meridian"]),
     ("rustls-webpki", &["kms-attestation"]),
     ("jsonwebtoken", &["kms-web-identity"]),
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
-    ("hyper", &["kms-dev", "kms-drill", "kms-agent", "kms-http", "kms-node", "meridian", "meridian-tests"]),
+    ("hyper", &["kms-dev", "kms-aws-client", "kms-agent", "kms-http", "kms-node", "meridian", "meridian-tests"]),
     ("axum", &["kms-console"]),
     ("askama", &["kms-console", "kms-drill"]),
     ("clap", &["meridian"]),
@@ -181,6 +184,7 @@ const OWNERS: [(&str, &[&str]); 23] = [
             "kms-agent",
             "kms-audit",
             "kms-aws",
+            "kms-aws-client",
             "kms-client",
             "kms-console",
             "kms-dev",
@@ -197,7 +201,7 @@ const OWNERS: [(&str, &[&str]); 23] = [
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),
     ("cryptoki", &["kms-node"]),
-    ("anyhow", &["kms-dev", "kms-drill", "kms-node", "meridian", "meridian-tests"]),
+    ("anyhow", &["kms-aws-client", "kms-dev", "kms-drill", "kms-node", "meridian", "meridian-tests"]),
 ];
 
 /// Libraries that a crate must not import, not even through a feature: those that log, serialise, wait or read a clock.

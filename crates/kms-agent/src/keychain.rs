@@ -2,10 +2,10 @@
 
 use crate::call::digest;
 use crate::credentials::{Credentials, Known};
-use crate::process::{Issued, Process};
 use crate::settings::{Secrets, Sources};
 use futures::FutureExt as _;
 use futures::future::join_all;
+use kms_aws_client::process::{Issued, Process};
 use kms_crypto::SecretAccessKey;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;

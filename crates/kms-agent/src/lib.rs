@@ -9,9 +9,6 @@ mod health;
 mod keychain;
 mod knowledge;
 mod metrics;
-mod own_credentials;
-mod process;
-pub mod profiles;
 mod refusals;
 mod region;
 mod rehearsal;
@@ -23,7 +20,6 @@ mod status;
 mod uses;
 mod work;
 
-pub use own_credentials::OwnCredentials;
 pub use settings::{AccessKey, Endpoint, Sources};
 pub use status::{STATUS_PATH, Status, UseStatus};
 

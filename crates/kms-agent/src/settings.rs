@@ -1,11 +1,10 @@
 //! Finds the endpoints, access keys and authorities in the command line's values and in AWS's files.
 
 use crate::credentials::Known;
-use crate::process::Process;
-use crate::profiles::{self, FileKind, Profile};
 use http::uri::{Authority, Uri};
+use kms_aws_client::process::Process;
+use kms_aws_client::profiles::{FileKind, Profile, named, read_profiles};
 use kms_crypto::SecretAccessKey;
-use kms_files::text_file::{self, TextFault};
 use kms_types::{RegionName, with_causes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -13,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 use tokio_rustls::rustls::ClientConfig;
-use zeroize::Zeroizing;
 
 /// The AWS API of one Region, written `REGION=URL`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,6 +103,14 @@ pub struct Sources {
     pub system_authorities: PathBuf,
 }
 
+impl Sources {
+    /// Returns the name of the program's profile.
+    #[must_use]
+    pub fn own_profile(&self) -> &str {
+        self.profiles.first().or(self.default_profile.as_ref()).map_or("default", String::as_str)
+    }
+}
+
 /// What the sources say at one time.
 #[derive(Debug)]
 pub(crate) struct Settings {
@@ -136,7 +142,7 @@ impl Settings {
     pub(crate) fn read(sources: &Sources) -> Result<Self, String> {
         let config = read_profiles(sources.config_file.as_deref(), FileKind::Config)?;
         let credentials = read_profiles(sources.credentials_file.as_deref(), FileKind::Credentials)?;
-        let own = sources.profiles.first().or(sources.default_profile.as_ref()).map_or("default", String::as_str);
+        let own = sources.own_profile();
         let with_tls = |endpoint: Endpoint| {
             let of_profile = |name: &str| named(&config, name).find_map(|it| it.get("ca_bundle")).map(Path::new);
             let file = sources.authorities.as_deref().or_else(|| of_profile(endpoint.region.as_str()));
@@ -154,21 +160,6 @@ impl Settings {
                 .map(str::to_owned),
         })
     }
-}
-
-pub(crate) fn read_profiles(file: Option<&Path>, kind: FileKind) -> Result<Vec<Profile>, String> {
-    let Some(file) = file else { return Ok(Vec::new()) };
-    let text = match text_file::read(file) {
-        Ok(text) => Zeroizing::new(text),
-        Err(TextFault::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(format!("{}: {error}", file.display())),
-    };
-    let unreadable = |line| format!("{}: line {line} is neither [SECTION] nor KEY = VALUE", file.display());
-    profiles::parse(&text, kind).map_err(unreadable)
-}
-
-pub(crate) fn named<'a>(profiles: &'a [Profile], name: &str) -> impl Iterator<Item = &'a Profile> + use<'a> {
-    profiles.iter().find(|profile| profile.name == name).into_iter()
 }
 
 /// Returns the endpoint of a profile that is named after its Region. Other profiles may belong to another cluster, or to

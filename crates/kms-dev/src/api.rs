@@ -5,7 +5,7 @@ use crate::runtime_file::RuntimeFile;
 use anyhow::Context as _;
 use bytes::Bytes;
 use http::{Request, request};
-use kms_drill::signature::{Signer, amz_date};
+use kms_aws_client::signature::{Signer, amz_date};
 use kms_types::RegionName;
 use serde_json::Value;
 use zeroize::Zeroizing;

@@ -1,7 +1,7 @@
 //! Drills: a disaster under load, the recovery, and a verdict on what clients saw. This crate never prints, asks or exits.
 //!
 //! [`Drill::prepare`] checks everything and changes nothing, and [`Drill::perform`] returns the [`report::Report`].
-//! `load.rs` calls every Region over gRPC and through `api.rs`, and `fault.rs` causes the disaster. [`figures`] and
+//! `load.rs` calls every Region over gRPC and through the AWS API, and `fault.rs` causes the disaster. [`figures`] and
 //! [`verdict`] judge the samples, and `impact.rs` finds what the outage meant for applications.
 //!
 //! Scenarios share [`journal`], [`samples`], [`steps`], [`timeline`], [`page`] and [`directory`].
@@ -12,7 +12,6 @@ pub mod journal;
 pub mod page;
 pub mod report;
 pub mod samples;
-pub mod signature;
 pub mod signed;
 pub mod steps;
 pub mod timeline;
@@ -37,11 +36,10 @@ mod settings;
 mod stage;
 mod users;
 
-pub use api::regions::RegionApis;
 pub use drill::Drill;
 pub use impact::{AliasLeft, Impact, KeyLeft, StayingPrincipal};
 pub use live::chart_file;
-pub use settings::{Action, ApiSettings, Asked, Backup, Credentials, Cut, Host, Scope, Settings};
+pub use settings::{Action, Asked, Backup, Cut, Host, Scope, Settings};
 
 use kms_client::{ClientError, ErrorKind};
 

@@ -5,12 +5,12 @@
 //! Region changes a shared property: an identity policy of a user that exists for the drill only. The user has no
 //! credentials, and the policy denies everything.
 
-use crate::api::{Caller, Endpoint};
 use crate::journal::Journal;
 use crate::registers::Register;
 use crate::samples::{Sample, Samples, Work};
 use crate::users::Users;
 use futures::FutureExt as _;
+use kms_aws_client::endpoint::{Caller, Endpoint};
 use kms_client::ClientError;
 use kms_proto::cluster::v1::{PutPolicyRequest, UserName};
 use kms_proto::kms::v1::kms_client::KmsClient;

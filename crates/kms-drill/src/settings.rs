@@ -2,12 +2,11 @@
 
 use crate::journal::Watcher;
 use futures::future::BoxFuture;
+use kms_aws_client::ApiSettings;
 use kms_client::advice::Advice;
 use kms_types::RegionName;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
-use zeroize::Zeroizing;
 
 /// Shortest time after which a step that does not succeed is given up.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -95,28 +94,6 @@ pub struct Settings {
     pub advice: Advice,
 }
 
-/// How a drill calls the Regions' AWS API.
-#[derive(Debug)]
-pub struct ApiSettings {
-    /// URLs that take precedence over those which the Regions report.
-    pub endpoints: BTreeMap<String, String>,
-    /// Without credentials, the drill only checks that each endpoint answers.
-    pub credentials: Option<Credentials>,
-    /// PEM files with trusted authorities. Missing files are skipped.
-    pub authorities: Vec<PathBuf>,
-}
-
-/// AWS credentials.
-#[derive(Clone)]
-pub struct Credentials {
-    /// The access key ID.
-    pub access_key: String,
-    /// The secret access key.
-    pub secret_key: Zeroizing<String>,
-    /// The token of a role's session.
-    pub session_token: Option<Zeroizing<String>>,
-}
-
 /// What a drill does to a Region of a development cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -144,11 +121,5 @@ impl Settings {
     /// Returns how long a step is tried. Longer than it may take, so that the report has the real time.
     pub(crate) fn give_up(&self) -> Duration {
         self.within.saturating_mul(2).max(STEP_TIMEOUT)
-    }
-}
-
-impl std::fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Credentials").field("access_key", &self.access_key).finish_non_exhaustive()
     }
 }

@@ -1,6 +1,6 @@
 //! AWS's `config` and `credentials` files. An input is the text of a file, and is read as both kinds.
 
-use kms_agent::profiles::{FileKind, Profile, parse};
+use kms_aws_client::profiles::{FileKind, Profile, parse};
 
 const KEYS: [&str; 4] = ["region", "aws_secret_access_key", "credential_process", "kms.endpoint_url"];
 

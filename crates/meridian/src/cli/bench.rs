@@ -7,8 +7,6 @@ mod load;
 mod node;
 mod report;
 
-pub(super) use kms_drill::signature;
-
 use super::cluster::{length_of_time, none_running, principal_files};
 use super::signals;
 use crate::exit::Failure;

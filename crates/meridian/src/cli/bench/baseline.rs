@@ -2,13 +2,13 @@
 
 use super::client::{Server, TIMEOUT};
 use super::floor::Floor;
-use super::signature::Signer;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
+use kms_aws_client::signature::Signer;
 use kms_http::Socket;
 use kms_node::config::NodeConfig;
 use kms_node::grpc;

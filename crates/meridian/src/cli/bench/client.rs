@@ -1,6 +1,5 @@
 //! The requests of the benchmark, and connections that send them in each protocol.
 
-use super::signature::{Signer, amz_date};
 use crate::exit::Failure;
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
@@ -12,6 +11,7 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kms_aws_client::signature::{Signer, amz_date};
 use kms_http::Socket;
 use kms_proto::kms::v1 as pb;
 use kms_proto::kms::v1::kms_client::KmsClient;

@@ -2,7 +2,6 @@
 //!
 //! It shares no code with a node's operations, so that it does not become slower with them.
 
-use super::signature::Signer;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
@@ -10,6 +9,7 @@ use aws_lc_rs::rand::{SystemRandom, fill};
 use base64::Engine as _;
 use http::HeaderMap;
 use kms_aws::blob_codec;
+use kms_aws_client::signature::Signer;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

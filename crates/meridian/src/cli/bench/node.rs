@@ -1,7 +1,6 @@
 //! The node under test: its addresses, its CPU time, and the requests before and after a measurement.
 
 use super::client::{AwsClient, Call, Http, Protocol, Server, TIMEOUT, within};
-use super::signature::Signer;
 use crate::exit::Failure;
 use anyhow::Context as _;
 use base64::Engine as _;
@@ -9,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::Request;
+use kms_aws_client::signature::Signer;
 use kms_node::config::{NodeConfig, load_principals};
 use kms_tls::{ClientTls, api_client_config};
 use rustls::pki_types::ServerName;

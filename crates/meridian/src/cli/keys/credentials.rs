@@ -1,9 +1,9 @@
 //! Finds the caller's AWS credentials and trusted authorities, as AWS's tools do.
 
 use crate::exit::Failure;
+use kms_aws_client::{ApiSettings, Credentials, OwnCredentials, RegionApis};
 use kms_client::Client;
 use kms_dev::environment::variable;
-use kms_drill::{ApiSettings, Credentials, RegionApis};
 use kms_types::RegionName;
 use std::collections::BTreeSet;
 
@@ -26,7 +26,12 @@ pub(super) async fn connect(
             session_token: variable("AWS_SESSION_TOKEN").map(Into::into),
         },
         (None, None) => {
-            let own = sources.own_credentials().await.map_err(Failure::configuration)?;
+            let own = OwnCredentials::of_profile(
+                sources.own_profile(),
+                sources.config_file.as_deref(),
+                sources.credentials_file.as_deref(),
+            );
+            let own = own.await.map_err(Failure::configuration)?;
             let own = own.ok_or_else(|| Failure::configuration(MISSING))?;
             roles = own.roles;
             Credentials {

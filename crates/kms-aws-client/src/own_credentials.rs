@@ -1,10 +1,10 @@
 //! The credentials of one profile, for commands that call the AWS API as their user.
 
 use crate::process::Process;
-use crate::profiles::{FileKind, Profile};
-use crate::settings::{Sources, named, read_profiles};
+use crate::profiles::{FileKind, Profile, named, read_profiles};
 use kms_crypto::SecretAccessKey;
 use std::collections::BTreeMap;
+use std::path::Path;
 use zeroize::Zeroizing;
 
 /// An access key, with its token if it belongs to a session.
@@ -30,18 +30,22 @@ const ROLE_SETTINGS: [(&str, &str); 4] = [
     ("duration_seconds", "DurationSeconds"),
 ];
 
-impl Sources {
-    /// Returns the credentials of the chosen profile, following its `source_profile`.
+impl OwnCredentials {
+    /// Returns the credentials of a profile, following its `source_profile`.
     ///
     /// # Errors
     /// The reason, if a file cannot be read, a `credential_process` fails, or a role has no source.
-    pub async fn own_credentials(&self) -> Result<Option<OwnCredentials>, String> {
-        let config = read_profiles(self.config_file.as_deref(), FileKind::Config)?;
-        let credentials = read_profiles(self.credentials_file.as_deref(), FileKind::Credentials)?;
+    pub async fn of_profile(
+        profile: &str,
+        config_file: Option<&Path>,
+        credentials_file: Option<&Path>,
+    ) -> Result<Option<Self>, String> {
+        let config = read_profiles(config_file, FileKind::Config)?;
+        let credentials = read_profiles(credentials_file, FileKind::Credentials)?;
         let sections = |name: &str| named(&credentials, name).chain(named(&config, name)).collect::<Vec<_>>();
         let setting = |name: &str, key: &str| sections(name).into_iter().find_map(|profile| profile.get(key));
 
-        let mut name = self.profiles.first().or(self.default_profile.as_ref()).map_or("default", String::as_str);
+        let mut name = profile;
         let mut roles = Vec::new();
         while setting(name, "role_arn").is_some() {
             if roles.len() == ROLES_MAX {
@@ -65,7 +69,7 @@ impl Sources {
                 break;
             }
         }
-        Ok(access_key(name, sections(name)).await?.map(|own| OwnCredentials { roles, ..own }))
+        Ok(access_key(name, sections(name)).await?.map(|own| Self { roles, ..own }))
     }
 }
 

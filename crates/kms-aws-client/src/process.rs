@@ -13,7 +13,7 @@ const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 
 /// A `credential_process`. Its arguments may hold a secret.
 #[derive(Clone)]
-pub(crate) struct Process(pub(crate) Zeroizing<String>);
+pub struct Process(pub Zeroizing<String>);
 
 impl std::fmt::Debug for Process {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -24,16 +24,20 @@ impl std::fmt::Debug for Process {
 /// The output of a process.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Issued {
+#[expect(missing_debug_implementations, reason = "it holds secrets")]
+pub struct Issued {
     version: u32,
-    pub(crate) access_key_id: String,
-    pub(crate) secret_access_key: String,
-    pub(crate) session_token: Option<String>,
+    /// The access key ID.
+    pub access_key_id: String,
+    /// Its secret.
+    pub secret_access_key: String,
+    /// The token of a role's session.
+    pub session_token: Option<String>,
 }
 
 impl Process {
     /// Runs the command in a shell, as most SDKs do. No error repeats its output, which may hold a secret.
-    pub(crate) async fn run(&self) -> std::io::Result<Issued> {
+    pub async fn run(&self) -> std::io::Result<Issued> {
         tokio::time::timeout(PROCESS_TIMEOUT, self.output()).await?
     }
 

@@ -1,6 +1,8 @@
 //! Parses the profiles of AWS's `config` and `credentials` files.
 
+use kms_files::text_file::{self, TextFault};
 use std::collections::BTreeMap;
+use std::path::Path;
 use zeroize::Zeroizing;
 
 /// The kind of a file.
@@ -32,6 +34,26 @@ impl Profile {
         let value = comment.and_then(|start| value.get(..start)).unwrap_or(value);
         self.values.insert(key.trim().to_ascii_lowercase(), Zeroizing::new(value.trim().to_owned()));
     }
+}
+
+/// Reads the profiles of a file. A missing file has none.
+///
+/// # Errors
+/// The reason, with the name of the file.
+pub fn read_profiles(file: Option<&Path>, kind: FileKind) -> Result<Vec<Profile>, String> {
+    let Some(file) = file else { return Ok(Vec::new()) };
+    let text = match text_file::read(file) {
+        Ok(text) => Zeroizing::new(text),
+        Err(TextFault::Io(error)) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(format!("{}: {error}", file.display())),
+    };
+    let unreadable = |line| format!("{}: line {line} is neither [SECTION] nor KEY = VALUE", file.display());
+    parse(&text, kind).map_err(unreadable)
+}
+
+/// Returns the profile with a name, if there is one.
+pub fn named<'a>(profiles: &'a [Profile], name: &str) -> impl Iterator<Item = &'a Profile> + use<'a> {
+    profiles.iter().find(|profile| profile.name == name).into_iter()
 }
 
 /// Returns the profiles in the order of the file.

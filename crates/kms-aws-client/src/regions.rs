@@ -1,7 +1,7 @@
 //! The AWS API of several Regions, for commands that change keys with their user's credentials.
 
-use super::{Call, Caller, Endpoint, trusting, url_of};
-use crate::{ApiSettings, Credentials, unavailable};
+use crate::endpoint::{Call, Caller, Endpoint, trusting, url_of};
+use crate::{ApiSettings, Credentials};
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::Full;
@@ -107,6 +107,10 @@ impl KmsApi for RegionApis {
 
         if status.is_success() { Ok(()) } else { Err(error_of(&format!("{operation} in {region}"), status, &answer)) }
     }
+}
+
+fn unavailable(reason: String) -> ClientError {
+    ClientError::new(ErrorKind::Unavailable, reason)
 }
 
 fn error_of(call: &str, status: StatusCode, answer: &Value) -> ClientError {
