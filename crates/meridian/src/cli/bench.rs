@@ -96,6 +96,12 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     if args.operation.contains(&Operation::GenerateDataKey) && args.bytes > DATA_KEY_BYTES_MAX {
         return Err(Failure::usage(format!("a data key has at most {DATA_KEY_BYTES_MAX} bytes")).into());
     }
+    if cfg!(debug_assertions) {
+        output::note(
+            "Warning: this is a debug build, so its figures mean nothing. Measure with `cargo build --release`.",
+        );
+    }
+
     check_open_files(args.connections, hardening::raise_descriptor_limit())?;
     let (config, development) = find_node(args)?;
     let certificate = if args.protocol.contains(&Protocol::Grpc) {
