@@ -33,6 +33,7 @@ mod restore;
 mod review;
 pub mod scenarios;
 mod set_aside;
+mod snapshot;
 mod start;
 mod stored;
 mod told;
@@ -53,7 +54,9 @@ use crate::rows::Rows;
 use crate::steps::Boxes;
 use backup::Backup;
 use folder::{Folder, Share};
-use kms_core::control::{ControlCommand, ControlState, MemberStanding, Positions, ProposalId, RegionEntry, SealedBox};
+use kms_core::control::{
+    ControlCommand, ControlState, MemberStanding, OwnGeneration, Positions, ProposalId, RegionEntry, SealedBox,
+};
 use kms_core::recovery::behind::Baseline;
 use kms_core::recovery::survivors::can_elect;
 use kms_core::regional::RegionalState;
@@ -192,6 +195,8 @@ pub(crate) struct Disk {
     files: BTreeMap<u64, Share>,
     /// The positions of the store's own latest changes.
     own: Positions,
+    /// The generations that it has begun.
+    begun: BTreeMap<u64, OwnGeneration>,
     /// How far it has come in each generation, by writing or merging it.
     reached: health::Reached,
     /// The changes that bind the store.

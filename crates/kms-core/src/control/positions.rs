@@ -28,7 +28,7 @@ pub struct Position {
 }
 
 /// What a store knows about a generation that it has begun.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OwnGeneration {
     /// The last batch that it has numbered.
     pub written: u64,

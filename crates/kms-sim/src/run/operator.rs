@@ -2,6 +2,7 @@
 //! interrupted and are repeated.
 
 use super::{Next, Run};
+use crate::random::Random;
 use crate::world::{Departing, Recovery, Request, Restoring};
 use kms_core::recovery::copies::Departure;
 
@@ -44,8 +45,22 @@ impl Run {
         }
         self.back_up_or_restore(at);
         self.try_folder(at)?;
+        self.try_snapshot(at)?;
         if self.random.percent(15) {
             self.change_members(at);
+        }
+        Ok(())
+    }
+
+    /// Tries what a snapshot with memory would do to a Region. That happens in a copy, which gets its own random numbers.
+    fn try_snapshot(&mut self, at: usize) -> Result<(), String> {
+        let mut random = Random::new(self.random.clone().number());
+        if !random.percent(5) || self.world.read_folder(at).is_none() {
+            return Ok(());
+        }
+        let has_folder_inside = random.percent(50);
+        if self.world.try_snapshot(at, has_folder_inside, &mut random)? {
+            self.count(if has_folder_inside { "snapshot with memory and folder" } else { "snapshot with memory" });
         }
         Ok(())
     }

@@ -107,6 +107,19 @@ impl Folder {
         self.missed = None;
     }
 
+    /// Lets the node number no further batch in a generation.
+    pub(super) fn end_generation(&mut self, id: u64) {
+        self.is_open &= self.files.last().is_none_or(|file| file.id != id);
+        self.missed.take_if(|missed| *missed == id);
+    }
+
+    /// Shows a node from a snapshot the files as they are now. Its open file fails if the folder has gone on.
+    pub(super) fn take_files_of(&mut self, later: Self) {
+        let end = |folder: &Self| folder.files.last().map(|file| (file.id, file.length));
+        self.is_open &= end(self) == end(&later);
+        self.files = later.files;
+    }
+
     /// Notes that the open file has changes, because the store has them.
     pub(super) fn tell(&mut self, changes: &[u64]) {
         self.open_file().into_iter().for_each(|file| file.told.extend(changes));
@@ -230,6 +243,7 @@ impl World {
             folder.files.retain(|file| file.is_lacking_in(disk) || stays(file));
         }
         disk.files.insert(id, Share { length: 1, ..Share::default() });
+        disk.begun.insert(id, Default::default());
         folder.files.push(file);
         folder.is_open = true;
         true

@@ -4,7 +4,7 @@
 
 use super::told::Told;
 use super::{Damage, World};
-use kms_core::control::{ControlBody, Position, RecoveryBody};
+use kms_core::control::{ControlBody, Fork, Position, RecoveryBody, ReportPositions};
 use kms_core::recovery::backup_folder::{Evidence, FolderEvidence};
 use kms_types::KeyId;
 use std::collections::BTreeMap;
@@ -35,16 +35,46 @@ impl World {
         let batch = written.unwrap_or_else(|| disk.reached.get(&generation).map_or(1, |last| last + 1));
         disk.reached.insert(generation, batch);
         disk.own.note_change(generation, batch, now);
+        let begun = disk.begun.entry(generation).or_default();
+        begun.written = batch;
+        begun.last_change = disk.own.of(generation).copied();
+
         let told = disk.told.range(drawn + 1..).copied().collect();
         self.ledger().changes.entry((at, key_id)).or_default().push(Change { generation, batch, told });
     }
 
     /// Reports the Region's positions. Returns whether there was anything to report.
     pub(super) fn report_positions(&mut self, at: usize) -> bool {
-        let site = &self.sites[at];
-        let report = site.view.state.positions(&site.region).report(&site.disk.own, |it| self.has_reached(at, it));
-        let report = report.filter(|_| site.view.state.region(&site.region).is_some());
+        let report = self.end_forks(at).or_else(|| {
+            let site = &self.sites[at];
+            site.view.state.region(&site.region)?;
+            let report =
+                site.view.state.positions(&site.region).report(&site.disk.own, |it| self.has_reached(at, it))?;
+            for position in &report.reached {
+                self.sites[at].disk.begun.entry(position.generation).or_default().reported = position.batch;
+            }
+            Some(report)
+        });
         report.is_some_and(|it| self.propose(at, ControlBody::Recovery(RecoveryBody::ReportPositions(it))))
+    }
+
+    /// Ends the generations that were continued after a snapshot. Returns the report of a loss that must go on record first.
+    fn end_forks(&mut self, at: usize) -> Option<ReportPositions> {
+        let site = &mut self.sites[at];
+        let recorded = site.view.state.positions(&site.region);
+        for position in &recorded.0 {
+            let Some(begun) = site.disk.begun.get_mut(&position.generation) else { continue };
+            let Some(fork) = begun.fork(position) else { continue };
+
+            site.folder.as_mut()?.end_generation(position.generation);
+            if let Fork::Overtaken(lost) = fork {
+                if recorded.of(lost.generation).is_none() {
+                    return Some(ReportPositions { reached: vec![lost], ..ReportPositions::default() });
+                }
+                begun.reported = position.batch;
+            }
+        }
+        None
     }
 
     fn has_reached(&self, at: usize, position: &Position) -> bool {
@@ -53,7 +83,7 @@ impl World {
 
     /// Returns the evidence of a node. It suspects its store only for files that it lacks, so that positions alone must
     /// show every other loss.
-    fn evidence(&self, at: usize) -> Evidence {
+    pub(super) fn evidence(&self, at: usize) -> Evidence {
         let (site, has_unmerged_files) = (&self.sites[at], self.lacks_files(at));
         Evidence {
             lacks_position: !site.view.state.positions(&site.region).0.iter().all(|it| self.has_reached(at, it)),
@@ -64,7 +94,7 @@ impl World {
     }
 
     /// Returns whether a Region has no finding.
-    fn is_healthy(&self, at: usize) -> bool {
+    pub(super) fn is_healthy(&self, at: usize) -> bool {
         let site = &self.sites[at];
         let serves = self.takes_part(at) && self.is_certain(at) && site.baseline.is_none() && site.has_own_keys();
         serves && site.folder.as_ref().is_some_and(|it| it.is_open) && !self.evidence(at).lacks_changes()

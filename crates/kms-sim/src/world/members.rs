@@ -89,6 +89,7 @@ impl World {
             set_aside: BTreeMap::new(),
             files: BTreeMap::new(),
             own: Default::default(),
+            begun: BTreeMap::new(),
             reached: BTreeMap::new(),
             told: BTreeSet::new(),
         }

@@ -164,6 +164,8 @@ const NOTABLE: &[&str] = &[
     "restore of a kept source",
     "root key lost",
     "self-restore",
+    "snapshot with memory",
+    "snapshot with memory and folder",
     "stale folder noticed",
 ];
 
