@@ -111,6 +111,17 @@ def restore_all_folders(run: Run, since: float) -> None:
     run.say("apply the held dates")
     for region in REGIONS:
         run.site.insist("region", "held-dates", region, "--apply", "--yes")
+    accept_lost_shared_changes(run)
+
+
+def accept_lost_shared_changes(run: Run) -> None:
+    """Gives up the users and access keys that only the lost end of the control log had."""
+    for region, status in run.site.status().items():
+        findings = {it["name"] for it in status.get("findings", [])}
+        # The command also ends `incomplete`, which would hide a loss that the run must report.
+        if "lost-changes" in findings and "incomplete" not in findings:
+            run.say(f"{region}: accept the lost shared changes")
+            run.site.insist("region", "stop-waiting", region, "--yes")
 
 
 def describe(run: Run, region: str, key: Key) -> dict[str, Any] | None:

@@ -156,3 +156,22 @@ async fn a_former_principals_file_is_a_finding_until_an_operator_accepts_it() {
     drop(cluster.cli(&["region", "accept-files", US, "--yes"]).await.done());
     cluster.until_settled().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_has_missed_the_change_of_a_secret_is_a_finding_until_an_operator_accepts_it() {
+    let mut cluster = Installed::start(&REGIONS, &[]).await;
+    let stolen = cluster.administrator(US).secret_key;
+    cluster.kill(US);
+    for region in [EU, AP] {
+        let file = cluster.directory().join(region).join("principals.toml");
+        let text = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(&file, text.replace(&stolen, "it replaces the stolen one")).unwrap();
+        assert!(cluster.stop(region).success());
+        cluster.start_again(region).await;
+    }
+
+    cluster.start_again(US).await;
+    assert!(finds(&cluster, "outdated-file").await.contains("region accept-files us-east-1"));
+    drop(cluster.cli(&["region", "accept-files", US, "--yes"]).await.done());
+    cluster.until_settled().await;
+}

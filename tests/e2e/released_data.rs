@@ -1,4 +1,4 @@
-//! Everything that versions 0.3 and 0.4 have stored stays usable: as it is, after the upgrade, and from their backups.
+//! Everything that versions 0.3 to 0.5 have stored stays usable: as it is, after the upgrade, and from their backups.
 
 use crate::earlier_data::vectors;
 use crate::lost_disk::lose_disk;
@@ -148,8 +148,10 @@ async fn stays_usable(name: &str, level: u32) {
 
     let key = text(&released.facts["mac"]["key"]).to_owned();
     let disable = ["keys", "disable", &key, "--everywhere", "--yes"];
-    let too_early = released.cluster.cli_async(&disable).await;
-    assert_eq!((too_early.code, too_early.stderr.contains("upgrade finish")), (1, true), "{}", too_early.stderr);
+    if level < 10 {
+        let too_early = released.cluster.cli_async(&disable).await;
+        assert_eq!((too_early.code, too_early.stderr.contains("upgrade finish")), (1, true), "{}", too_early.stderr);
+    }
 
     released.does(&["upgrade", "finish", "--yes"]).await;
     assert!(released.cluster.stop().success());
@@ -207,4 +209,14 @@ async fn the_data_of_version_0_4_stays_usable_through_the_upgrade() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_folder_and_the_backup_file_of_version_0_4_each_restore_a_region() {
     backups_restore("v6").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_data_of_version_0_5_stays_usable_through_the_upgrade() {
+    stays_usable("v7", 10).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_folder_and_the_backup_file_of_version_0_5_each_restore_a_region() {
+    backups_restore("v7").await;
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use std::path::Path;
 use std::process::Command;
 
-const SELF_RESTORE: &str = "self_restore = true\n";
+pub(crate) const SELF_RESTORE: &str = "self_restore = true\n";
 /// A principal of no directory.
 const APP: &str = "arn:aws:iam::444455556666:role/app";
 pub(crate) const UNKNOWN: &str = "00000000-0000-4000-8000-000000000000";
@@ -80,6 +80,7 @@ async fn a_lost_disk_is_back_when_the_node_is_ready() {
     let records =
         cluster.cli(&["audit", "search", "--operation", "ReportRecovery", "--region", US, "--output", "json"]).await;
     assert!(records.stdout.contains("keys restored: 2"), "{records:?}");
+    assert!([&own, &doomed, &shared].iter().all(|key_id| records.stdout.contains(*key_id)), "{records:?}");
 
     folder_becomes(&cluster, "current").await;
     let merge = status(&cluster).await["backup_folder"]["last_merge"].clone();

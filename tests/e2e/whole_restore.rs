@@ -10,9 +10,9 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually, keys, search};
 use std::path::Path;
 
-const AS_NEW: [&str; 4] = ["--to", US, "--new-cluster", "--yes"];
+pub(crate) const AS_NEW: [&str; 4] = ["--to", US, "--new-cluster", "--yes"];
 
-fn test_restore(folder: &BackupFolder, temporary: &Path, more: &[&str]) -> Answer {
+pub(crate) fn test_restore(folder: &BackupFolder, temporary: &Path, more: &[&str]) -> Answer {
     let [path, identity] = [&folder.path, &folder.identity].map(|path| path.to_str().unwrap());
     let arguments = [&["restore", path, "--identity", identity, "--test"], more].concat();
     cli::run_in(&[("TMPDIR", temporary.to_str().unwrap())], &arguments)
@@ -23,7 +23,7 @@ fn contents(folder: &BackupFolder) -> Vec<Vec<u8>> {
 }
 
 /// Returns the IDs in the question for `--source-cluster`, oldest first.
-fn listed(question: &Answer) -> Vec<String> {
+pub(crate) fn listed(question: &Answer) -> Vec<String> {
     assert!(question.code == 1 && question.stderr.contains("--source-cluster"), "{question:?}");
     question.stderr.lines().filter_map(|line| Some(line.trim().split_once(": began ")?.0.to_owned())).collect()
 }
@@ -94,7 +94,10 @@ async fn a_test_cluster_on_the_share_enters_neither_production_nor_its_restore()
     let described = cluster.done(US, "DescribeKey", &serde_json::json!({ "KeyId": key_id })).await;
     assert_eq!(described["KeyMetadata"]["KeyState"], KeyState::Enabled.as_str());
     assert!(!cluster.cli(&["identity", "user", "list"]).await.done().stdout.contains("tester"));
-    assert_eq!(listed(&test_restore(&folder, &std::env::temp_dir(), &[])), clusters);
+
+    let report = test_restore(&folder, &std::env::temp_dir(), &["--output", "json"]).done().json();
+    let tested = report["regions"].as_array().unwrap().iter().map(|region| region["source_cluster"].as_str().unwrap());
+    assert_eq!(tested.collect::<Vec<_>>(), clusters);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -49,6 +49,17 @@ impl BackupFolder {
         files
     }
 
+    /// Runs `meridian backup`. Returns a source with the new file in place of the folder.
+    ///
+    /// # Panics
+    /// Panics if the command fails.
+    pub async fn back_up(&self, cluster: &Installed, region: &str, name: &str) -> Self {
+        let file = Self { path: self.path.with_file_name(name), ..self.clone() };
+        let [path, recipient] = [&file.path, &self.recipient].map(|path| path.to_str().expect("a plain path"));
+        drop(cluster.cli(&["backup", region, "--to", path, "--recipient", recipient]).await.done());
+        file
+    }
+
     /// Runs `meridian restore` on the folder, with further arguments.
     ///
     /// # Panics

@@ -1,0 +1,55 @@
+//! The backup of another cluster never changes a key that this cluster has created.
+
+use crate::backup_folder::{grant, grants, start};
+use crate::whole_restore::AS_NEW;
+use aws_sdk_kms::types::KeyState;
+use meridian_tests::backup_folder::BackupFolder;
+use meridian_tests::{US, keys};
+use serde_json::json;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rehearsal_is_refused_and_an_operator_who_insists_gets_only_its_new_keys() {
+    let [folder, rehearsal_folder] = [(); 2].map(|()| BackupFolder::create());
+    // It is older than production's keys, so their age does not show where they are from.
+    let rehearsal = start(&[US], &rehearsal_folder, "").await;
+    let production = start(&[US], &folder, "").await;
+    let live = production.kms(US);
+    let own = [keys::create(&live).await, keys::create_primary(&live).await];
+    let granted = grant(&live, &own[0]).await;
+    for (alias, key_id) in ["alias/moved", "alias/deleted"].into_iter().zip(&own) {
+        live.create_alias().alias_name(alias).target_key_id(key_id).send().await.unwrap();
+    }
+    production.until_settled().await;
+
+    for _a_restore_can_be_repeated in 0..2 {
+        drop(folder.restore(&rehearsal, &AS_NEW).await.done());
+    }
+    let test = rehearsal.kms(US);
+    let new = keys::create(&test).await;
+    test.revoke_grant().key_id(&own[0]).grant_id(&granted).send().await.unwrap();
+    test.update_alias().alias_name("alias/moved").target_key_id(&new).send().await.unwrap();
+    test.delete_alias().alias_name("alias/deleted").send().await.unwrap();
+    for key_id in own.iter().chain([&new]) {
+        test.disable_key().key_id(key_id).send().await.unwrap();
+    }
+    drop(rehearsal.cli(&["identity", "user", "create", "tester"]).await.done());
+
+    let refused = rehearsal_folder.restore(&production, &AS_NEW).await;
+    assert!(refused.code == 1 && refused.stderr.contains("this cluster has created"), "{refused:?}");
+    assert!(!production.cli(&["identity", "user", "list"]).await.done().stdout.contains("tester"));
+
+    let insisting = [&AS_NEW[..], &["--second-cluster", "--output", "json"]].concat();
+    let report = rehearsal_folder.restore(&production, &insisting).await.json()["restored"].clone();
+    assert_eq!(report["not_restored"].as_array().unwrap().len(), 2, "{report}");
+    assert_eq!(report["aliases_left_out"], json!(["alias/moved"]));
+    assert_eq!(keys::state(&live, &new).await, Some(KeyState::Disabled));
+    for alias in ["alias/moved", "alias/deleted"] {
+        assert_eq!(keys::state(&live, alias).await, Some(KeyState::Enabled));
+    }
+    assert_eq!(grants(&live, &own[0]).await, [granted]);
+
+    production.until_settled().await;
+    let records =
+        production.cli(&["audit", "search", "--operation", "RestoreKeys", "--output", "json"]).await.done().stdout;
+    assert!(records.contains(&new) && !records.contains(&own[0]), "{records}");
+}

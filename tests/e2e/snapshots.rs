@@ -1,0 +1,95 @@
+//! Snapshots and moved data directories: a loss that the Region knows of is a finding, and nothing else is.
+//!
+//! `.ci/run snapshots` puts real snapshots with memory back. Here a running node only finds the files that it would find then.
+
+use crate::backup_folder::{folder_becomes, start, status};
+use crate::health::finds;
+use crate::self_restore::{SELF_RESTORE, copy, put_back, started};
+use meridian_tests::backup_folder::BackupFolder;
+use meridian_tests::installed::Installed;
+use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
+
+async fn restart(cluster: &mut Installed) {
+    assert!(cluster.stop(US).success());
+    cluster.start_again(US).await;
+    folder_becomes(cluster, "current").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_file_of_its_own_generation_ends_that_generation_and_is_not_pruned() {
+    let folder = BackupFolder::create();
+    let mut cluster = start(&[US], &folder, SELF_RESTORE).await;
+    keys::create(&cluster.kms(US)).await;
+    cluster.until_settled().await;
+    let generation = status(&cluster).await["backup_folder"]["generation"].clone();
+
+    let later = ["backup", "changes"].map(|kind| {
+        let later = folder.path.join(format!("installed.{US}.{}.000099.{kind}", generation.as_str().unwrap()));
+        let unfinished = folder.path.join("copy");
+        copy(&folder.files(kind).pop().unwrap(), &unfinished);
+        std::fs::rename(unfinished, &later).unwrap();
+        later
+    });
+    eventually("the node begins a new generation", || async {
+        (status(&cluster).await["backup_folder"]["generation"] != generation).then_some(())
+    })
+    .await;
+
+    keys::create(&cluster.kms(US)).await;
+    restart(&mut cluster).await;
+    restart(&mut cluster).await;
+    cluster.until_settled().await;
+    assert!(later.iter().all(|file| file.exists()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_and_a_changed_secret_that_only_the_folder_knows_of_are_a_finding() {
+    let folder = BackupFolder::create();
+    let mut cluster = start(&[US], &folder, SELF_RESTORE).await;
+    cluster.until_settled().await;
+    let snapshot = cluster.directory().join("snapshot");
+    assert!(cluster.stop(US).success());
+    copy(&cluster.data_dir(US), &snapshot);
+
+    let file = cluster.directory().join(US).join("principals.toml");
+    let first = std::fs::read_to_string(&file).unwrap();
+    std::fs::write(&file, first.replace(&cluster.administrator(US).secret_key, "it replaces the stolen one")).unwrap();
+    cluster.start_again(US).await;
+    drop(cluster.cli(&["identity", "user", "create", "orders"]).await.done());
+    restart(&mut cluster).await;
+
+    cluster.kill(US);
+    put_back(&snapshot, &cluster.data_dir(US));
+    std::fs::write(&file, first).unwrap();
+    cluster.start_again(US).await;
+    finds(&cluster, "lost-changes").await;
+    restart(&mut cluster).await;
+    let shown = finds(&cluster, "lost-changes").await;
+    assert!(shown.contains("/orders") && shown.contains("withdrawn from the principals file"), "{shown}");
+
+    drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
+    drop(folder.restore(&cluster, &["--to", US, "--yes"]).await.done());
+    cluster.until_settled().await;
+    let records = cluster.cli(&["audit", "search", "--operation", "StopWaiting", "--output", "json"]).await;
+    assert!(records.stdout.contains("/orders"), "{records:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_moved_data_directory_that_starts_before_the_others_lacks_nothing() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let key_id = keys::create(&cluster.kms(US)).await;
+    REGIONS.into_iter().for_each(|region| assert!(cluster.stop(region).success()));
+    let moved = cluster.directory().join("moved");
+    copy(&cluster.data_dir(US), &moved);
+    put_back(&moved, &cluster.data_dir(US));
+
+    let last = folder.files("changes").into_iter().rfind(|file| file.to_str().unwrap().contains(US)).unwrap();
+    cluster.start_again_in(US, &[("MERIDIAN__BACKUP__FULL_INTERVAL", "2s")]).await;
+    eventually("the files from before the move are pruned", || async { (!last.exists()).then_some(()) }).await;
+
+    cluster.start_again(EU).await;
+    cluster.start_again(AP).await;
+    cluster.until_settled().await;
+    cluster.kms(US).create_alias().alias_name("alias/new").target_key_id(key_id).send().await.unwrap();
+}

@@ -1,0 +1,116 @@
+//! The loss of a whole cluster. Each sequence runs in place and on a new installation, with the same results.
+
+use crate::backup_folder::{folder_becomes, grant, grants, start};
+use crate::health::finds;
+use crate::self_restore::error_for;
+use crate::whole_restore::{AS_NEW, listed, test_restore};
+use meridian_tests::backup_folder::BackupFolder;
+use meridian_tests::installed::Installed;
+use meridian_tests::{EU, US, eventually, keys, refused};
+use std::env::temp_dir;
+
+const SETTINGS: &str = "self_restore = true\nrecipients = [\"any\"]\n";
+const EU_AS_NEW: [&str; 4] = ["--to", EU, "--new-cluster", "--yes"];
+
+#[derive(Clone, Copy)]
+enum Way {
+    InPlace,
+    NewInstallation,
+}
+
+/// Loses every disk. Returns empty nodes with the same folder.
+async fn lose(mut cluster: Installed, regions: &[&str], folder: &BackupFolder, way: Way) -> Installed {
+    regions.iter().for_each(|region| cluster.kill(region));
+    if matches!(way, Way::NewInstallation) {
+        return start(regions, folder, SETTINGS).await;
+    }
+
+    for region in regions {
+        std::fs::remove_dir_all(cluster.data_dir(region)).unwrap();
+        cluster.start_without_waiting(region);
+    }
+    eventually("every node has seen its folder", || async {
+        let status = cluster.cli(&["status", "--output", "json"]).await.stdout;
+        (status.matches("\"not-founded\"").count() >= regions.len()).then_some(())
+    })
+    .await;
+    cluster
+}
+
+async fn an_awaited_region_waits_and_its_backups_end_no_wait(way: Way) {
+    let folder = BackupFolder::create();
+    let first = start(&[US, EU], &folder, SETTINGS).await;
+    let key_id = keys::create(&first.kms(US)).await;
+    let ciphertext = keys::encrypt(&first.kms(US), &key_id, b"text").await;
+    first.until_settled().await;
+
+    let attempt = lose(first, &[US, EU], &folder, way).await;
+    drop(folder.restore(&attempt, &EU_AS_NEW).await.done());
+    finds(&attempt, "incomplete").await;
+    let us = attempt.kms(US);
+    assert_eq!(error_for(&us, &key_id).await, "DependencyTimeoutException");
+    let alias = us.create_alias().alias_name("alias/orders").target_key_id(keys::create(&us).await);
+    assert_eq!(refused(alias.send().await).code, "DependencyTimeoutException");
+
+    let partial = folder.back_up(&attempt, US, "partial").await;
+    let tested = test_restore(&partial, &temp_dir(), &[]);
+    assert!(tested.code == 1 && tested.stdout.contains("is partial"), "{tested:?}");
+    folder_becomes(&attempt, "current").await;
+
+    let cluster = lose(attempt, &[US, EU], &folder, way).await;
+    let clusters = listed(&folder.restore(&cluster, &EU_AS_NEW).await);
+    drop(folder.restore(&cluster, &[&EU_AS_NEW[..], &["--source-cluster", &clusters[1]]].concat()).await.done());
+    for source in [&partial, &folder] {
+        let restored = source.restore(&cluster, &AS_NEW).await;
+        assert!(restored.code == 1 && restored.stderr.contains("is partial"), "{restored:?}");
+    }
+
+    let as_advised = [&AS_NEW[..], &["--second-cluster", "--source-cluster", &clusters[0]]].concat();
+    drop(folder.restore(&cluster, &as_advised).await.done());
+    cluster.until_settled().await;
+    assert_eq!(keys::decrypt(&cluster.kms(US), &ciphertext).await, b"text");
+}
+
+async fn a_daily_file_does_not_hide_the_later_folder(way: Way) {
+    let folder = BackupFolder::create();
+    let lost = start(&[US], &folder, SETTINGS).await;
+    let key_id = keys::create(&lost.kms(US)).await;
+    let revoked = grant(&lost.kms(US), &key_id).await;
+    let daily = folder.back_up(&lost, US, "daily").await;
+    lost.kms(US).revoke_grant().key_id(&key_id).grant_id(revoked).send().await.unwrap();
+    lost.until_settled().await;
+    let written = folder.restore(&lost, &["--verify", "--output", "json"]).await.done().json()["made_at"].clone();
+
+    let cluster = lose(lost, &[US], &folder, way).await;
+    drop(daily.restore(&cluster, &AS_NEW).await.done());
+    assert!(finds(&cluster, "incomplete").await.contains("files of the lost cluster"));
+
+    let report = folder.restore(&cluster, &[&AS_NEW[..], &["--output", "json"]].concat()).await.done().json();
+    assert_eq!(
+        report["restored"]["folder"]["last_written_at"], written,
+        "the new cluster's files do not date the plan"
+    );
+    assert_eq!(grants(&cluster.kms(US), &key_id).await, [""; 0]);
+    drop(test_restore(&folder, &temp_dir(), &[]).done());
+    cluster.until_settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_awaited_region_waits_and_its_backups_end_no_wait_in_place() {
+    an_awaited_region_waits_and_its_backups_end_no_wait(Way::InPlace).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_awaited_region_waits_and_its_backups_end_no_wait_on_a_new_installation() {
+    an_awaited_region_waits_and_its_backups_end_no_wait(Way::NewInstallation).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_daily_file_does_not_hide_the_later_folder_in_place() {
+    a_daily_file_does_not_hide_the_later_folder(Way::InPlace).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_daily_file_does_not_hide_the_later_folder_on_a_new_installation() {
+    a_daily_file_does_not_hide_the_later_folder(Way::NewInstallation).await;
+}
