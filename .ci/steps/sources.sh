@@ -21,7 +21,8 @@ step_features() { python3 .ci/features.py; }
 step_lint() {
   command -v shellcheck >/dev/null || { apt-get update -qq && apt-get install -y -qq shellcheck; }
   shellcheck .ci/{run,portable} .ci/*.sh .ci/steps/*.sh examples/container/app.sh deploy/{libraries,release,wheel} \
-    deploy/debian/{build,postinst,prerm,postrm} deploy/compose/{env,meridian,mirror-setup,operator,setup}
+    deploy/debian/{build,postinst,prerm,postrm} deploy/compose/{env,meridian,mirror-setup,operator,setup} \
+    deploy/helm/meridian/files/copy-to-bucket
   lint_rust
   python_environment
   "$WORK/venv/bin/ruff" check --no-cache .ci deploy examples tests

@@ -182,13 +182,16 @@ def archives_get_volumes_and_a_job_beside_each_pod_copies_them_as_the_timer_does
     equal((claims_of(pod), copier["args"][4:]), (["own"], [f"--archive-to={mount['mountPath']}"]))
     holds(mount in node["volumeMounts"] and mount in copier["volumeMounts"], "both pods mount their archive")
 
-    [timer] = re.findall(r"rclone.conf (--.*)", (ROOT / "deploy/meridian-bucket@.service").read_text())
+    script = (chart / "files/copy-to-bucket").read_text()
     for owner, claims in {"kms": ["archive-kms", "backups-kms-0"], "kms-mirror": ["own"]}.items():
         job = find(resources, "CronJob", f"{owner}-bucket")["jobTemplate"]["spec"]["template"]["spec"]
         [term] = job["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
         equal(term["labelSelector"], find(resources, "StatefulSet", owner)["selector"])
         equal(claims_of(job), claims)
-        equal([it["args"][5:] for it in job["containers"]], [timer.split()] * len(claims))
+        equal([it["command"] for it in job["containers"]], [["/bin/sh", "-c", script, "copy-to-bucket"]] * len(claims))
+        for container in job["containers"]:
+            equal(container["args"], ["/source", f"bucket:{container['name']}"])
+            equal([it["mountPath"] for it in container["volumeMounts"] if not it.get("readOnly")], ["/tmp"])
 
 
 @claim

@@ -123,6 +123,7 @@ bucket:
   # The Secret with an rclone.conf that has a remote named `bucket`. Without it no job runs.
   existingSecret: ""
   schedule: "17 * * * *"
+  # The image needs a shell and its basic commands besides rclone.
   image: docker.io/rclone/rclone:1.73.3
 
 # A Region is one pod, so an eviction stops the Region. With 0, a drain waits until you delete the pod.

@@ -60,8 +60,15 @@ spec:
             {{- range $folder, $_ := $claims }}
             - name: {{ $folder }}
               image: {{ quote $.Values.bucket.image }}
-              # `copy` deletes nothing, so a volume that was emptied does not empty the bucket.
-              args: [copy, /source, "bucket:{{ $folder }}", --config, /etc/rclone/rclone.conf, --retries, "10", --exclude, "*.part*", --exclude, "lost+found/**"]
+              command:
+                - /bin/sh
+                - -c
+                - |
+                  {{- $.Files.Get "files/copy-to-bucket" | trim | nindent 18 }}
+                - copy-to-bucket
+              args: [/source, "bucket:{{ $folder }}"]
+              env:
+                - {name: RCLONE_CONFIG, value: /etc/rclone/rclone.conf}
               terminationMessagePolicy: FallbackToLogsOnError
               resources:
                 requests: {cpu: 50m, memory: 64Mi}
@@ -72,8 +79,10 @@ spec:
               volumeMounts:
                 - {name: rclone, mountPath: /etc/rclone, readOnly: true}
                 - {name: {{ $folder }}, mountPath: /source, readOnly: true}
+                - {name: work, mountPath: /tmp}
             {{- end }}
           volumes:
+            - {name: work, emptyDir: {}}
             - name: rclone
               # 0440, as for the node.
               secret: {secretName: {{ quote $.Values.bucket.existingSecret }}, defaultMode: 288}
