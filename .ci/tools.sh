@@ -62,3 +62,16 @@ debian_tool() {
   for package in "$WORK/$1/package"/*.deb; do dpkg -x "$package" "$WORK/$1"; done
   touch "$WORK/$1/ready"
 }
+
+# Unpacks QEMU with the libraries that this machine lacks, and a kernel and BusyBox for its guest.
+virtual_machine() {
+  type qemu-img strip >/dev/null 2>&1 ||
+    { apt-get update -qq && apt-get install -y -qq --no-install-recommends qemu-utils binutils; }
+  [ -f "$WORK/qemu-system-x86/ready" ] && return
+
+  local kernel missing
+  apt-get update -qq
+  kernel=$(apt-cache depends linux-image-cloud-amd64 | awk '$1 == "Depends:" { print $2 }')
+  mapfile -t missing < <(apt-get install --simulate --no-install-recommends qemu-system-x86 | awk '$1 == "Inst" { print $2 }')
+  debian_tool qemu-system-x86 qemu-system-common qemu-system-data seabios busybox-static "$kernel" "${missing[@]}"
+}

@@ -53,6 +53,15 @@ step_disasters() {
   python -m disasters "$TARGET/release/meridian" "${options[@]}"
 }
 
+# Puts back snapshots with memory of a Region in QEMU. Takes 10 min.
+# Run it after a change of the backup folder. Needs Debian 12 on x86-64, but no KVM.
+step_snapshots() {
+  python_environment
+  virtual_machine
+  step_release
+  MERIDIAN_VM_ROOT=$WORK/qemu-system-x86 python -m snapshots "$TARGET/release/meridian"
+}
+
 # Replaces the nodes of clusters of released versions under load. Takes 3 min for each version, and 10
 # min for its first build.
 # Run it after a change of a stored format, or of a message between Regions. Needs the repository's

@@ -1,0 +1,1 @@
+"""Snapshots with memory of a Region in QEMU."""

@@ -1,0 +1,134 @@
+"""`python -m snapshots MERIDIAN [SEQUENCE...]`; all sequences by default. tests/README.md describes them."""
+
+import os
+import re
+import subprocess
+import sys
+import time
+import urllib.request
+
+from harness import checks
+from harness.alone import alone
+from harness.checks import DEADLINE_SECONDS, about, eventually, fail, holds, refused
+from harness.evidence import Ciphertext, Grantee
+from harness.installed import OPERATIONS_PORT
+from harness.regions import US
+from packages.tools import attempt
+
+from .guest import HOSTS, Guest, add_addresses, running
+from .machine import PATIENCE_SECONDS
+
+# More changes than the snapshot lacks, so that the resumed node reaches every batch number that it has used before.
+FURTHER_CHANGES = 8
+# Each start writes a full backup, and a node keeps two of them.
+RESTARTS = 2
+# A Region reports its position to the control log every second. No command shows that it has done so.
+REPORT_SECONDS = 5
+
+
+def status(guest: Guest) -> subprocess.CompletedProcess[str]:
+    return attempt(guest.cluster.binary, "status", "--cluster", guest.cluster.file)
+
+
+def wait_until_healthy(guest: Guest) -> None:
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while (report := status(guest)).returncode:
+        if time.monotonic() > deadline:
+            fail(f"status exits with code {report.returncode}\n{report.stdout}{report.stderr}")
+        time.sleep(1)
+
+
+def findings() -> set[str]:
+    with urllib.request.urlopen(f"http://{HOSTS[US]}:{OPERATIONS_PORT}/metrics", timeout=DEADLINE_SECONDS) as page:
+        return set(re.findall(r'meridian_finding\{finding="(.*)"\} 1', page.read().decode()))
+
+
+def change_after_a_snapshot(guest: Guest) -> tuple[Grantee, Ciphertext]:
+    """Takes a snapshot. After the next full backup, revokes a grant and creates a key."""
+    wait_until_healthy(guest)
+    grantee = Grantee(guest.cluster, US)
+    time.sleep(REPORT_SECONDS)
+    guest.save_snapshot()
+
+    # The file of changes that is open in the snapshot gets no further change, so its length reveals nothing.
+    guest.wait_for_full_backup()
+    wait_until_healthy(guest)
+    ciphertext = Ciphertext(guest.cluster.kms(US))
+    grantee.revoke(guest.cluster)
+    time.sleep(REPORT_SECONDS)
+    return grantee, ciphertext
+
+
+def make_further_changes(guest: Guest, key: str) -> None:
+    kms = guest.cluster.kms(US)
+    eventually("the Region serves the key", lambda: kms.describe_key(KeyId=key))
+    for _ in range(FURTHER_CHANGES):
+        kms.tag_resource(KeyId=key, Tags=[{"TagKey": "change", "TagValue": os.urandom(8).hex()}])
+
+
+def check_merge(regions: int) -> None:
+    with running(BINARY, regions) as guest:
+        grantee, ciphertext = change_after_a_snapshot(guest)
+        earlier = guest.load_snapshot(keeps_folder=True)
+        make_further_changes(guest, grantee.kept.key)
+
+        # Every start begins a generation and reads the folder, so the running node is checked first.
+        kms = guest.cluster.kms(US)
+        eventually("the resumed node has the later key", lambda: kms.describe_key(KeyId=ciphertext.key))
+        eventually("the resumed node has begun a generation", lambda: guest.generations() - earlier)
+
+        for restarts in range(RESTARTS + 1):
+            with about(f"the node after {restarts} restarts"):
+                if restarts:
+                    guest.restart()
+                wait_until_healthy(guest)
+                ciphertext.check(guest.cluster.kms(US))
+                grantee.check_revoked(guest.cluster)
+
+
+def a_single_region_merges_its_later_files() -> None:
+    check_merge(regions=1)
+
+
+def one_of_three_regions_merges_its_later_files() -> None:
+    check_merge(regions=3)
+
+
+def a_region_whose_folder_went_back_stays_incomplete() -> None:
+    with running(BINARY, regions=3) as guest:
+        grantee, lost = change_after_a_snapshot(guest)
+        guest.load_snapshot(keeps_folder=False)
+        eventually("the resumed node is incomplete", lambda: "incomplete" in findings(), PATIENCE_SECONDS)
+
+        for restarts in range(RESTARTS + 1):
+            with about(f"the node after {restarts} restarts"):
+                if restarts:
+                    guest.restart()
+                make_further_changes(guest, grantee.kept.key)
+                time.sleep(REPORT_SECONDS)
+
+                report = status(guest)
+                holds("incomplete" in findings(), f"the Region has forgotten its loss\n{report.stdout}")
+                holds(report.returncode, f"status exits with code 0\n{report.stdout}")
+
+        guest.cluster.run("region", "stop-waiting", US, "--yes")
+        wait_until_healthy(guest)
+        refused("NotFoundException", None, guest.cluster.kms(US).describe_key, KeyId=lost.key)
+
+
+SEQUENCES = {
+    "one_region": a_single_region_merges_its_later_files,
+    "three_regions": one_of_three_regions_merges_its_later_files,
+    "folder_inside": a_region_whose_folder_went_back_stays_incomplete,
+}
+
+if len(sys.argv) < 2 or set(sys.argv[2:]) - set(SEQUENCES):
+    sys.exit(f"{__doc__}\nSequences: {' '.join(SEQUENCES)}")
+BINARY = os.path.abspath(sys.argv[1])
+
+alone("snapshots")
+os.environ.update(AWS_EC2_METADATA_DISABLED="true", no_proxy="*")
+add_addresses()
+for name in sys.argv[2:] or SEQUENCES:
+    checks.claim(SEQUENCES[name])
+sys.exit(checks.run(f"snapshots with memory, {BINARY}"))
