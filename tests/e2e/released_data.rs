@@ -124,7 +124,18 @@ impl Released {
     }
 
     async fn check_audit_logs(&self) {
-        self.does(&["audit", "verify"]).await;
+        if let Some(archived) = self.facts.get("archived") {
+            let archive = format!("--archive={}", self.path("kept/archive"));
+            self.does(&["audit", "verify", &archive]).await;
+
+            let [region, operation] = ["region", "operation"].map(|name| format!("--{name}={}", text(&archived[name])));
+            let found =
+                self.cluster.cli_async(&["audit", "search", &region, &operation, &archive, "--output=json"]).await;
+            assert_ne!(found.done().json(), json!([]));
+        } else {
+            self.does(&["audit", "verify"]).await;
+        }
+
         let search = ["audit", "search", "--region", US, "--operation", "CreateKey", "--output", "json"];
         let found = self.cluster.cli_async(&search).await.done().json();
         assert_eq!(self.facts["created_keys"], found.as_array().unwrap().len());
