@@ -3,18 +3,30 @@
 
 readonly CARGO_FUZZ=cargo-fuzz@0.13.2
 
-# Runs `cargo test --workspace`, the command of the README.
+# Runs `cargo test --workspace`, the command of the README, and checks that it shares the binary's build.
 # Run it after any change.
 step_test() {
   if includes clients; then start_job tools client_tools; fi
-  cargo test --workspace --no-run
-  cargo build
+  build_once
   await_job tools
 
   if includes slow; then start_job build when_idle build_slow_tests; fi
   recorded_tests test
   await_job build
 }
+
+# Builds the binary and the tests. Cargo has other reasons than features to compile a library again, so this compares the files.
+build_once() {
+  local again
+  time libraries_of build >"$WORK/libraries-of-binary"
+  time libraries_of test --workspace --no-run >"$WORK/libraries-of-tests"
+
+  again=$(comm -23 "$WORK/libraries-of-binary" "$WORK/libraries-of-tests")
+  [ -z "$again" ] || { printf 'the tests compile these libraries of the binary again:\n%s\n' "$again"; return 1; }
+}
+
+# Runs Cargo, and prints the files of the libraries that it has built or reused.
+libraries_of() { cargo "$@" --message-format json-render-diagnostics | grep -oE 'deps/[^/"]+\.(rlib|so)' | sort -u; }
 
 # Runs the other end-to-end tests, whole Raft clusters on a paused clock, 1,000 seeds, and the
 # explorations at their full depth.

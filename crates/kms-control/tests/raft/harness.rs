@@ -13,7 +13,7 @@ use kms_core::control::{ControlChange, ControlEffect, ControlState, ProposalId, 
 use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_service::{Clock, ControlLog, ReplicaAccess, ReplicaReport};
 use kms_store::{Keyspace, MemoryStore, Store as _};
-use kms_types::{AccountId, AliasName, ClusterId, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
+use kms_types::{AliasName, ClusterId, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
 pub use relay::Link;
 use relay::Relay;
 use socket::Address;

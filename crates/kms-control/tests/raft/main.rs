@@ -1,6 +1,5 @@
 //! Tests of whole clusters in one process, on Tokio's paused clock.
 #![expect(
-    clippy::expect_used,
     clippy::indexing_slicing,
     clippy::panic,
     clippy::unwrap_used,

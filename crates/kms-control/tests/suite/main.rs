@@ -1,8 +1,6 @@
 //! Tests of the control log on real stores.
 #![expect(
     clippy::expect_used,
-    clippy::indexing_slicing,
-    clippy::panic,
     clippy::unwrap_used,
     unreachable_pub,
     reason = "a step that fails is the result of the test"
