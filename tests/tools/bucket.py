@@ -190,7 +190,7 @@ def the_folder_goes_back(site: Site) -> None:
     good = before[changes.name]
     different = good[:-1] + bytes([good[-1] ^ 1])
 
-    for content in (b"", good[:-1], different, different + b"later changes"):
+    for content in (b"", good[:-1], b"\0" + good[1:], different, different + b"later changes"):
         changes.write_bytes(content)
         holds(changes.name in (copy_as_the_unit_does() or ""), "the copy must fail, and name the file")
         holds(contents(OBJECTS) == before, f"a file of {len(content)} bytes has replaced an object of {len(good)}")
