@@ -1,6 +1,7 @@
 //! The backup of another cluster never changes a key that this cluster has created.
 
 use crate::backup_folder::{grant, grants, start};
+use crate::self_restore::{SELF_RESTORE, copy, put_back};
 use crate::whole_restore::AS_NEW;
 use aws_sdk_kms::types::KeyState;
 use meridian_tests::backup_folder::BackupFolder;
@@ -12,7 +13,14 @@ async fn a_rehearsal_is_refused_and_an_operator_who_insists_gets_only_its_new_ke
     let [folder, rehearsal_folder] = [(); 2].map(|()| BackupFolder::create());
     // It is older than production's keys, so their age does not show where they are from.
     let rehearsal = start(&[US], &rehearsal_folder, "").await;
-    let production = start(&[US], &folder, "").await;
+    let mut production = start(&[US], &folder, SELF_RESTORE).await;
+    drop(production.cli(&["identity", "user", "create", "orders"]).await.done());
+    production.until_settled().await;
+    let snapshot = production.directory().join("snapshot");
+    assert!(production.stop(US).success());
+    copy(&production.data_dir(US), &snapshot);
+    production.start_again(US).await;
+
     let live = production.kms(US);
     let own = [keys::create(&live).await, keys::create_primary(&live).await];
     let granted = grant(&live, &own[0]).await;
@@ -20,6 +28,13 @@ async fn a_rehearsal_is_refused_and_an_operator_who_insists_gets_only_its_new_ke
         live.create_alias().alias_name(alias).target_key_id(key_id).send().await.unwrap();
     }
     production.until_settled().await;
+
+    // Keys that have returned from the cluster's own folder are still its own.
+    production.kill(US);
+    put_back(&snapshot, &production.data_dir(US));
+    production.start_again(US).await;
+    production.until_settled().await;
+    let live = production.kms(US);
 
     for _a_restore_can_be_repeated in 0..2 {
         drop(folder.restore(&rehearsal, &AS_NEW).await.done());
@@ -33,6 +48,8 @@ async fn a_rehearsal_is_refused_and_an_operator_who_insists_gets_only_its_new_ke
         test.disable_key().key_id(key_id).send().await.unwrap();
     }
     drop(rehearsal.cli(&["identity", "user", "create", "tester"]).await.done());
+    drop(rehearsal.cli(&["identity", "user", "delete", "orders", "--yes"]).await.done());
+    rehearsal.until_settled().await;
 
     let refused = rehearsal_folder.restore(&production, &AS_NEW).await;
     assert!(refused.code == 1 && refused.stderr.contains("this cluster has created"), "{refused:?}");
@@ -47,6 +64,7 @@ async fn a_rehearsal_is_refused_and_an_operator_who_insists_gets_only_its_new_ke
         assert_eq!(keys::state(&live, alias).await, Some(KeyState::Enabled));
     }
     assert_eq!(grants(&live, &own[0]).await, [granted]);
+    assert!(production.cli(&["identity", "user", "list"]).await.done().stdout.contains("orders"));
 
     production.until_settled().await;
     let records =

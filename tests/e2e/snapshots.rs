@@ -58,20 +58,52 @@ async fn a_user_and_a_changed_secret_that_only_the_folder_knows_of_are_a_finding
     drop(cluster.cli(&["identity", "user", "create", "orders"]).await.done());
     restart(&mut cluster).await;
 
-    cluster.kill(US);
-    put_back(&snapshot, &cluster.data_dir(US));
-    std::fs::write(&file, first).unwrap();
-    cluster.start_again(US).await;
-    finds(&cluster, "lost-changes").await;
-    restart(&mut cluster).await;
-    let shown = finds(&cluster, "lost-changes").await;
-    assert!(shown.contains("/orders") && shown.contains("withdrawn from the principals file"), "{shown}");
+    for _the_same_snapshot_returns_twice in 0..2 {
+        cluster.kill(US);
+        std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
+        copy(&snapshot, &cluster.data_dir(US));
+        std::fs::write(&file, &first).unwrap();
+        cluster.start_again(US).await;
+        eventually("the lost user is named", || async {
+            finds(&cluster, "lost-changes").await.contains("/orders").then_some(())
+        })
+        .await;
+
+        restart(&mut cluster).await;
+        let shown = finds(&cluster, "lost-changes").await;
+        assert!(shown.contains("/orders") && shown.contains("withdrawn from the principals file"), "{shown}");
+    }
 
     drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
     drop(folder.restore(&cluster, &["--to", US, "--yes"]).await.done());
     cluster.until_settled().await;
     let records = cluster.cli(&["audit", "search", "--operation", "StopWaiting", "--output", "json"]).await;
     assert!(records.stdout.contains("/orders"), "{records:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_the_directory_before_the_restore_does_not_hide_the_lost_ones() {
+    let folder = BackupFolder::create();
+    let mut cluster = start(&[US], &folder, "").await;
+    cluster.until_settled().await;
+    let snapshot = cluster.directory().join("snapshot");
+    assert!(cluster.stop(US).success());
+    copy(&cluster.data_dir(US), &snapshot);
+    cluster.start_again(US).await;
+    drop(cluster.cli(&["identity", "user", "create", "orders"]).await.done());
+    restart(&mut cluster).await;
+
+    cluster.kill(US);
+    put_back(&snapshot, &cluster.data_dir(US));
+    // A node does not record pauses of less than a second.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    cluster.start_again(US).await;
+    drop(cluster.cli(&["identity", "user", "create", "unrelated"]).await.done());
+    restart(&mut cluster).await;
+
+    drop(folder.restore(&cluster, &["--to", US, "--yes"]).await.done());
+    let shown = finds(&cluster, "lost-changes").await;
+    assert!(shown.contains("/orders") && !shown.contains("/unrelated"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

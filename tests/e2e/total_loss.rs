@@ -82,6 +82,10 @@ async fn a_daily_file_does_not_hide_the_later_folder(way: Way) {
     let written = folder.restore(&lost, &["--verify", "--output", "json"]).await.done().json()["made_at"].clone();
 
     let cluster = lose(lost, &[US], &folder, way).await;
+    if matches!(way, Way::InPlace) {
+        let tested = test_restore(&folder.back_up(&cluster, US, "empty").await, &temp_dir(), &[]);
+        assert!(tested.code == 1 && tested.stdout.contains("is partial"), "{tested:?}");
+    }
     drop(daily.restore(&cluster, &AS_NEW).await.done());
     assert!(finds(&cluster, "incomplete").await.contains("files of the lost cluster"));
 

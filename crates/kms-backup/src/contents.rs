@@ -32,6 +32,11 @@ pub struct Backup {
     pub source: Source,
     /// The last users, roles and residency rules of each group of the control log, oldest first.
     pub shared: Vec<SharedBackup>,
+    /// The last ones of a folder's latest generations, as far as `shared` has a later state. If the control log has gone back
+    /// after one of them, only that one has the lost changes.
+    pub superseded: Vec<SharedBackup>,
+    /// Whether a folder has later changes of the users and roles, but not the full backup to which they apply.
+    pub has_unusable_changes: bool,
     /// The material of the keys.
     pub materials: BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
     /// The files of a folder that this has whole, and the positions that it has reached.
@@ -75,7 +80,25 @@ impl Backup {
             return Err(ReadError::Damaged(format!("the file has {} keys instead of {}", source.keys.len(), end.keys)));
         }
         let signed = Signed { header: file.header, digest, end };
-        Ok(Self { signed, source, shared: vec![shared], materials, coverage: coverage_codec::decode(entries) })
+        let coverage = coverage_codec::decode(entries);
+        Ok(Self {
+            signed,
+            source,
+            shared: vec![shared],
+            superseded: Vec::new(),
+            has_unusable_changes: false,
+            materials,
+            coverage,
+        })
+    }
+
+    /// Returns the states that the backup's own cluster compares with its directory. The oldest is first, because a restore
+    /// names the lost changes of no state that is older than one which it has finished.
+    #[must_use]
+    pub fn shared_history(&self) -> Vec<&SharedBackup> {
+        let mut all: Vec<_> = self.superseded.iter().chain(&self.shared).collect();
+        all.sort_by_key(|state| state.directory.revision().map(|revision| revision.at));
+        all
     }
 
     /// Returns whether the file has stamps of its own; see `kms_core::recovery::legacy`.

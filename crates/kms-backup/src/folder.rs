@@ -61,6 +61,28 @@ impl Folder {
         let last_files = generations.filter_map(<[_]>::last).map(|(_, signed)| signed);
         last_files.filter(|signed| is_wanted(signed)).all(|signed| signed.header.is_partial)
     }
+
+    /// Returns whether the newest of the `wanted` files knows of changes that none of them can return. A bucket may have such a
+    /// file beside older, complete ones.
+    #[must_use]
+    pub fn lacks_known_changes(&self, is_wanted: impl Fn(&Signed) -> bool) -> bool {
+        // In a new, empty folder the numbers of generations begin again, so they do not order the files of a bucket.
+        let wanted = self.signatures.iter().filter(|(_, signed)| is_wanted(signed));
+        let Some((newest, signed)) = wanted.max_by_key(|(_, signed)| signed.header.origin.taken_at) else {
+            return false;
+        };
+        let has_full = self.signatures.iter().any(|(file, _)| *file == FolderFile { kind: Kind::Full, ..*newest });
+        if has_full && !signed.header.is_partial {
+            return false;
+        }
+
+        let backups = || self.backups.iter().filter(|backup| is_wanted(&backup.signed));
+        let is_reached = |(generation, batch): &(u64, u64)| {
+            let mut positions = backups().flat_map(|backup| &backup.coverage.positions);
+            positions.any(|(id, reach)| id == generation && reach.batch >= *batch)
+        };
+        backups().any(|backup| backup.has_unusable_changes) || !signed.header.known_batches.iter().all(is_reached)
+    }
 }
 
 /// A file after it was read.

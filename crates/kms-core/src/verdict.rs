@@ -53,7 +53,7 @@ impl Finding {
     pub const LOST_CHANGES: &str = "lost-changes";
     /// The name of the finding that `meridian region accept-files` ends.
     pub const FORMER_FILE: &str = "former-file";
-    /// The name of the finding of a secret that another Region has withdrawn. `meridian region accept-files` ends it too.
+    /// The name of the finding of a secret that was withdrawn. `meridian region accept-files` ends it too.
     pub const OUTDATED_FILE: &str = "outdated-file";
 
     fn new(name: &'static str, impact: Impact, cause: String, next_step: impl Into<String>) -> Self {
@@ -292,11 +292,12 @@ fn of_files(it: &Condition) -> Vec<Finding> {
         Finding::new(Finding::FORMER_FILE, Impact::Unhealthy, cause, step)
     });
 
-    let outdated = it.outdated_files.iter().map(|kind| {
+    let outdated = it.outdated_files.iter().filter(|kind| !it.former_files.contains(kind)).map(|kind| {
         let (file, action) = file_and_action(*kind);
-        let cause = format!("The {file} of {region} still admits a secret that another Region has withdrawn.");
+        let cause =
+            format!("The {file} of {region} still admits a secret that was withdrawn in this or another Region.");
         let step = format!(
-            "If that change was meant for all Regions, repeat it on this machine, and {action} the node. If the secret is safe \
+            "If that change was meant for this machine, repeat it here, and {action} the node. If the secret is safe \
              and should stay, run: meridian region accept-files {region}"
         );
         Finding::new(Finding::OUTDATED_FILE, Impact::Unhealthy, cause, step)

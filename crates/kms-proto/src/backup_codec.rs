@@ -64,6 +64,9 @@ pub struct BackupHeader {
     pub succeeds: u64,
     /// When the Region had last withdrawn a secret from its files. `None` below format level 11.
     pub secret_withdrawn_at: Option<Timestamp>,
+    /// How far the Region's changes were known to go, whether or not the store had them: IDs of generations, each with a batch.
+    /// Empty outside a folder, and below format level 11.
+    pub known_batches: Vec<(u64, u64)>,
 }
 
 impl BackupHeader {
@@ -129,6 +132,11 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         regions: header.regions.iter().map(ToString::to_string).collect(),
         succeeds: header.succeeds,
         secret_withdrawn_at_ms: header.secret_withdrawn_at.map(Timestamp::millis),
+        known_batches: header
+            .known_batches
+            .iter()
+            .map(|&(generation, batch)| pb::KnownBatch { generation, batch })
+            .collect(),
     }
     .encode_to_vec()
 }
@@ -161,6 +169,7 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         regions: m.regions.iter().map(|region| HEADER.region(region)).collect::<Result<_, _>>()?,
         succeeds: m.succeeds,
         secret_withdrawn_at: m.secret_withdrawn_at_ms.map(Timestamp::from_millis),
+        known_batches: m.known_batches.iter().map(|it| (it.generation, it.batch)).collect(),
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
     Ok(header)

@@ -37,6 +37,7 @@ pub(crate) fn header(identity: &BackupIdentity) -> BackupHeader {
         regions: Default::default(),
         succeeds: 0,
         secret_withdrawn_at: None,
+        known_batches: Vec::new(),
     }
 }
 

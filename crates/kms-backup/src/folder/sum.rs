@@ -13,6 +13,9 @@ use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// Most states in [`Backup::superseded`].
+const GENERATION_ENDS_MAX: usize = 8;
+
 /// Users, roles and residency rules as rows of the control state. A deleted row has no value.
 type SharedRows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
@@ -23,10 +26,14 @@ pub(super) struct Sum {
     materials: BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
     coverage: Coverage,
     shared: Vec<SharedBackup>,
+    /// The shared state at the end of each of the latest generations, without repetitions.
+    generation_ends: Vec<SharedBackup>,
     /// The last file, and what has been read of its store.
     open: Option<(FolderFile, Rows)>,
     /// The shared rows of that store; `None` before its first full backup.
     shared_rows: Option<SharedRows>,
+    /// See [`Backup::has_unusable_changes`].
+    has_unusable_changes: bool,
 }
 
 enum Rows {
@@ -46,8 +53,10 @@ impl Sum {
             materials,
             coverage,
             shared,
+            generation_ends: Vec::new(),
             open: None,
             shared_rows: None,
+            has_unusable_changes: false,
         }
     }
 
@@ -66,7 +75,7 @@ impl Sum {
         let (origin, is_stamped) = (signed.header.origin, signed.header.signing_key_id.is_some());
         let last = self.open.as_ref().map(|(last, _)| *last).filter(|last| last.generation == file.generation);
         if last.is_none() {
-            self.end_shared()?;
+            self.end_generation()?;
         }
         let continued = self.open.take_if(|_| last.is_some_and(|last| last.number == file.number || !is_stamped));
         self.end_rows();
@@ -91,17 +100,27 @@ impl Sum {
     pub(super) fn finish(mut self) -> Result<Backup, ReadError> {
         self.end_rows();
         self.end_shared()?;
-        let Self { mut signed, written_at, merge, shared, materials, coverage, .. } = self;
+        let Self { mut signed, written_at, merge, shared, generation_ends, materials, coverage, .. } = self;
+        let superseded = generation_ends.into_iter().filter(|end| !shared.contains(end)).collect();
         // A backup has what happened before its time.
         signed.header.origin.taken_at = written_at.plus(Duration::from_millis(1));
         let source = merge.finish();
-        Ok(Backup { signed, source, shared, materials, coverage })
+        Ok(Backup {
+            signed,
+            source,
+            shared,
+            superseded,
+            has_unusable_changes: self.has_unusable_changes,
+            materials,
+            coverage,
+        })
     }
 
     fn full(&mut self, mut backup: Backup, rows: &mut Rows) -> Result<(), ReadError> {
         self.end_shared()?;
         let shared = backup.shared.iter().flat_map(SharedBackup::rows).map(|row| change_to_row(&row));
         self.shared_rows = Some(shared.map(|row| (row.key, row.value)).collect());
+        self.has_unusable_changes = false;
         self.materials.append(&mut backup.materials);
         let removals =
             backup.source.removals.into_iter().map(|(removal, stamp)| RegionalChange::PutRemoval(removal, stamp));
@@ -126,7 +145,11 @@ impl Sum {
         let changed = match change {
             FolderChange::Probe => return,
             FolderChange::Shared(row) => {
-                return drop(self.shared_rows.as_mut().map(|all| all.insert(row.key, row.value)));
+                match &mut self.shared_rows {
+                    Some(all) => drop(all.insert(row.key, row.value)),
+                    None => self.has_unusable_changes = true,
+                }
+                return;
             }
             FolderChange::KeySet(key) => return drop(self.rows_of(key)),
             FolderChange::Regional(change) => vec![change],
@@ -159,13 +182,27 @@ impl Sum {
         }
     }
 
-    /// Keeps the shared state so far, if it is the latest of its group. Without a revision, the later file decides.
-    fn end_shared(&mut self) -> Result<(), ReadError> {
-        let Some(rows) = self.shared_rows.take() else { return Ok(()) };
-        let rows = rows.iter().filter_map(|(key, value)| Some(row_to_change(key, value.as_ref()?)));
-        let state: SharedBackup =
-            rows.collect::<Result<_, _>>().map_err(|error| ReadError::Damaged(error.to_string()))?;
+    fn end_generation(&mut self) -> Result<(), ReadError> {
+        let Some(state) = self.take_shared()? else { return Ok(()) };
+        if state.directory.revision().is_some() && !self.generation_ends.contains(&state) {
+            self.generation_ends.push(state.clone());
+            self.generation_ends.drain(..self.generation_ends.len().saturating_sub(GENERATION_ENDS_MAX));
+        }
         keep_latest(&mut self.shared, state, |state| state);
         Ok(())
+    }
+
+    /// Keeps the shared state so far, if it is the latest of its group. Without a revision, the later file decides.
+    fn end_shared(&mut self) -> Result<(), ReadError> {
+        if let Some(state) = self.take_shared()? {
+            keep_latest(&mut self.shared, state, |state| state);
+        }
+        Ok(())
+    }
+
+    fn take_shared(&mut self) -> Result<Option<SharedBackup>, ReadError> {
+        let Some(rows) = self.shared_rows.take() else { return Ok(None) };
+        let rows = rows.iter().filter_map(|(key, value)| Some(row_to_change(key, value.as_ref()?)));
+        rows.collect::<Result<_, _>>().map(Some).map_err(|error| ReadError::Damaged(error.to_string()))
     }
 }

@@ -27,6 +27,8 @@ struct Site {
     files: RegionFiles,
     identity: BackupIdentity,
     material: KeyMaterial,
+    /// The header of the next file.
+    header: BackupHeader,
 }
 
 fn file(generation: u32, number: u64, kind: Kind) -> FolderFile {
@@ -50,7 +52,7 @@ impl Site {
         let BackupHeader { cluster_id, region, .. } = header(&identity);
         let files = RegionFiles { directory: directory.path().to_owned(), cluster_id, region };
         let material = KeyMaterial::generate(KeySpec::SymmetricDefault, &SystemEntropy).unwrap();
-        Self { _directory: directory, files, identity, material }
+        Self { _directory: directory, files, header: header(&identity), identity, material }
     }
 
     fn key(&self, n: u8) -> KeyBackup {
@@ -58,7 +60,8 @@ impl Site {
     }
 
     fn begin(&self, Signer(id, is_valid): Signer, keys: usize) -> (BackupSealer, Vec<u8>, Vec<u8>) {
-        let header = BackupHeader { signing_key_id: Some([id; 32]), ..header(&self.identity) };
+        let recipient = self.identity.recipient().fingerprint();
+        let header = BackupHeader { signing_key_id: Some([id; 32]), recipient, ..self.header.clone() };
         let end = BackupEnd { keys: keys as u64, signing_key_id: [id; 32], signature: vec![is_valid.into()] };
         let (sealer, start) =
             BackupSealer::begin(&self.identity.recipient(), &encode_header(&header), &SystemEntropy).unwrap();
@@ -259,4 +262,34 @@ fn changes_do_not_count_as_merged_without_any_state_before_them() {
     assert_eq!((numbers(&backups[0]), files(&backups[0]).len(), damage), (vec![2], 2, vec![missing]));
     site.write_full((5, 1), REGION, &[1, 2], true);
     assert_eq!(site.read_with(&|_| None, true).damage, [""; 0], "a node may stop while it removes covered files");
+}
+
+#[test]
+fn an_older_complete_generation_must_have_what_a_partial_one_lacks() {
+    for (generation, known_batch, is_lacking) in [(3, 1, false), (3, 2, true), (1, 2, true)] {
+        let mut site = Site::new();
+        site.write_full((2, 1), REGION, &[1], false);
+        site.header.origin.taken_at = site.header.origin.taken_at.plus(std::time::Duration::from_secs(1));
+        site.header.is_partial = true;
+        site.header.known_batches = vec![(7, known_batch)];
+        site.write_full((generation, 1), REGION, &[], false);
+        assert_eq!(site.read().lacks_known_changes(|_| true), is_lacking);
+    }
+}
+
+#[test]
+fn changes_without_their_full_backup_need_everything_before_them() {
+    let revision = Revision { at: Timestamp::from_millis(2), ..Revision::default() };
+    let shared = FolderChange::Shared(change_to_row(&ControlChange::Identity(IdentityChange::PutRevision(revision))));
+
+    for (known_batch, changes, is_lacking) in [(1, vec![], false), (2, vec![], true), (1, vec![shared], true)] {
+        let mut site = Site::new();
+        site.write_full((1, 1), REGION, &[1], false);
+        site.header.known_batches = vec![(7, known_batch)];
+        site.write_changes((2, 1), REGION, &changes);
+        assert_eq!(site.read().lacks_known_changes(|_| true), is_lacking);
+
+        site.write_full((3, 1), REGION, &[1], false);
+        assert!(!site.read().lacks_known_changes(|_| true));
+    }
 }

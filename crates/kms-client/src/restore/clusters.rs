@@ -14,7 +14,7 @@ pub struct FoundCluster {
     pub keys: ClusterKeys,
     /// The generations of its files.
     pub generations: BTreeSet<String>,
-    /// See [`Folder::is_partial`].
+    /// See [`Folder::is_partial`] and [`Folder::lacks_known_changes`].
     pub is_partial: bool,
     /// When the oldest store in these files began.
     began_at: Option<Timestamp>,
@@ -48,7 +48,7 @@ impl std::fmt::Display for FoundCluster {
         let written = time(self.written_at.millis());
         let keys = counted(self.key_count as u64, "key");
         let generations = self.generations.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let partial = if self.is_partial { " (partial: the Region was incomplete)" } else { "" };
+        let partial = if self.is_partial { " (partial: changes are missing)" } else { "" };
         write!(
             f,
             "{name}: began {began}, last written {written}; {keys}{partial}; users and roles: {}; generation {generations}",
@@ -84,7 +84,8 @@ pub fn clusters_in(folder: &Folder, is_wanted: impl Fn(&Signed) -> bool) -> Vec<
         }
     }
     for cluster in &mut clusters {
-        cluster.is_partial = folder.is_partial(|signed| cluster.has(signed));
+        let is_its_file = |signed: &Signed| cluster.has(signed);
+        cluster.is_partial = folder.is_partial(is_its_file) || folder.lacks_known_changes(is_its_file);
     }
     clusters.sort_by_key(|cluster| cluster.began_at);
     clusters

@@ -47,7 +47,9 @@ impl Sending<'_> {
         let mut shared = Vec::new();
         // The first call also has the Region check the signature of a backup without keys.
         self.ask(RestoreKeysRequest::default(), false).await?;
-        for state in backup.shared.iter().rev().filter(|state| !keys_only && !state.is_empty()) {
+        let states =
+            if self.source.is_foreign { backup.shared.iter().rev().collect() } else { backup.shared_history() };
+        for state in states.into_iter().filter(|state| !keys_only && !state.is_empty()) {
             let probe = RestoreKeysRequest { landmarks: landmarks(state, []), ..Default::default() };
             shared.push((state, self.ask(probe, false).await?.needs_shared));
         }

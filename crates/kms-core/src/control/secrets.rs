@@ -9,6 +9,8 @@ use std::fmt;
 
 /// Most secrets of one principals file that are on record.
 pub const SECRETS_MAX: usize = 4_096;
+/// Most withdrawn secrets that stay on record for a Region that no longer uses them.
+const UNUSED_MAX: usize = 256;
 
 /// The beginning of a secret's hash. Its reader can test guesses, so it never leaves the control log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,7 +51,7 @@ impl SecretsInUse {
 
     /// Returns the secrets that a change withdraws. A folder that is only switched off says nothing about its recipient.
     fn withdrawn_by(&self, next: &Self) -> BTreeSet<SecretId> {
-        let mut withdrawn = &self.principals - &next.principals;
+        let mut withdrawn: BTreeSet<_> = self.principals.difference(&next.principals).copied().collect();
         if next.recipient.is_some() && next.recipient != self.recipient {
             withdrawn.extend(self.recipient);
         }
@@ -62,10 +64,53 @@ impl SecretsInUse {
 pub struct Secrets {
     /// Those that it has reported last.
     pub in_use: SecretsInUse,
-    /// Those of them that another Region has withdrawn, until an operator accepts that.
-    pub missed: BTreeSet<SecretId>,
+    /// Those that any Region has withdrawn, unless an operator has let this one keep them.
+    pub withdrawn: BTreeSet<SecretId>,
     /// When the Region itself has last withdrawn one.
     pub withdrawn_at: Option<Timestamp>,
+}
+
+impl Secrets {
+    /// Lets the Region keep the secrets that it uses.
+    pub(super) fn accept(&mut self) {
+        self.withdrawn.retain(|secret| self.in_use.file_with(*secret).is_none());
+    }
+
+    /// Returns whether a report brings a withdrawn secret back.
+    fn is_undone_by(&self, report: &SecretsInUse) -> bool {
+        self.unused().any(|secret| report.file_with(secret).is_some())
+    }
+
+    /// Adds withdrawn secrets. Beyond the limit, earlier ones make room for them.
+    fn withdraw(&mut self, secrets: &BTreeSet<SecretId>) {
+        self.withdrawn.extend(secrets);
+
+        let mut unused: Vec<SecretId> = self.unused().collect();
+        unused.sort_by_key(|secret| !secrets.contains(secret));
+        for secret in unused.iter().skip(UNUSED_MAX) {
+            self.withdrawn.remove(secret);
+        }
+    }
+
+    fn unused(&self) -> impl Iterator<Item = SecretId> {
+        self.withdrawn.iter().copied().filter(|secret| self.in_use.file_with(*secret).is_none())
+    }
+}
+
+/// Finds what `other` had withdrawn before secrets were on record: it has replaced a file that `entry` still uses.
+fn compare_files(entry: &mut RegionEntry, other: &RegionEntry) {
+    let (own, later) = (&entry.recovery.secrets.in_use, &other.recovery.secrets.in_use);
+    if *later == SecretsInUse::default() {
+        return;
+    }
+
+    let is_replaced = |kind| {
+        let present = entry.recovery.fingerprints.present(kind);
+        present.is_some_and(|file| other.recovery.fingerprints.has_gone_back_to(kind, file))
+    };
+    let mut withdrawn = own.withdrawn_by(later);
+    withdrawn.retain(|secret| own.file_with(*secret).is_some_and(is_replaced));
+    entry.recovery.secrets.withdraw(&withdrawn);
 }
 
 impl ControlState {
@@ -76,33 +121,41 @@ impl ControlState {
         report: &SecretsInUse,
         at: Timestamp,
     ) -> Vec<RegionEntry> {
-        let withdrawn = reporter.recovery.secrets.in_use.withdrawn_by(report);
+        let before = &reporter.recovery.secrets;
+        // An old file lacks the later secrets, and that is no reason for other Regions to give them up.
+        let withdrawn = if before.is_undone_by(report) { BTreeSet::new() } else { before.in_use.withdrawn_by(report) };
+        let is_first_report = before.in_use == SecretsInUse::default();
+
+        let mut own = reporter.clone();
+        own.recovery.secrets.in_use.clone_from(report);
+        if !withdrawn.is_empty() {
+            own.recovery.secrets.withdrawn_at = Some(at);
+        }
+        own.recovery.secrets.withdraw(&withdrawn);
+
         let mut changed = Vec::new();
-
-        for old in self.regions.values() {
-            let mut entry = RegionEntry::clone(old);
-            let Secrets { in_use, missed, withdrawn_at } = &mut entry.recovery.secrets;
-            if old.region == reporter.region {
-                in_use.clone_from(report);
-                if !withdrawn.is_empty() {
-                    *withdrawn_at = Some(at);
-                }
+        for old in self.regions.values().filter(|old| old.region != reporter.region && old.left_at.is_none()) {
+            let mut other = RegionEntry::clone(old);
+            other.recovery.secrets.withdraw(&withdrawn);
+            if is_first_report {
+                compare_files(&mut own, &other);
+                compare_files(&mut other, &own);
             }
-            missed.extend(&withdrawn);
-            missed.retain(|secret| in_use.file_with(*secret).is_some());
-
-            if entry != **old {
-                changed.push(entry);
+            if other != **old {
+                changed.push(other);
             }
+        }
+        if own != *reporter {
+            changed.push(own);
         }
         changed
     }
 
-    /// Returns the files of a Region with a secret that another Region has withdrawn. `in_use` may be newer than its report.
+    /// Returns the files of a Region with a secret that was withdrawn. `in_use` may be newer than its report.
     #[must_use]
     pub fn outdated_files(&self, region: &RegionName, in_use: &SecretsInUse) -> BTreeSet<FileKind> {
-        let missed = self.region(region).into_iter().flat_map(|entry| &entry.recovery.secrets.missed);
-        missed.filter_map(|secret| in_use.file_with(*secret)).collect()
+        let withdrawn = self.region(region).into_iter().flat_map(|entry| &entry.recovery.secrets.withdrawn);
+        withdrawn.filter_map(|secret| in_use.file_with(*secret)).collect()
     }
 
     /// Returns when a Region has last withdrawn a secret from its files.

@@ -55,7 +55,7 @@ pub struct Condition {
     pub has_former_root_key: bool,
     /// The other kinds of file of which it uses one that it has replaced.
     pub former_files: Vec<FileKind>,
-    /// Its files with a secret that another Region has withdrawn.
+    /// Its files with a secret that was withdrawn.
     pub outdated_files: BTreeSet<FileKind>,
 }
 

@@ -202,16 +202,20 @@ impl Members for MembersService {
         request: Request<pb::AcceptFilesRequest>,
     ) -> Result<Response<pb::AcceptFilesResponse>, Status> {
         let accept = async |_request| {
-            let state = self.handles.control.state();
-            let former = self.handles.member.fingerprints.former_files(&state);
-            let mut accepted = self.handles.member.fingerprints.outdated_files(&state);
+            let (handles, files) = (&self.handles, &self.handles.member.fingerprints);
+            let former = files.former_files(&handles.control.state());
+            let outdated = files.outdated_files(&handles.control.state());
+            let accepted: BTreeSet<FileKind> = former.keys().chain(&outdated).copied().collect();
 
-            if !accepted.is_empty() {
-                super::own_entry::report(&self.handles, RecoveryBody::AcceptSecrets).await?;
-            }
             if !former.is_empty() {
-                accepted.extend(former.keys());
-                super::own_entry::report(&self.handles, RecoveryBody::ReportFingerprints(former)).await?;
+                super::own_entry::report(handles, RecoveryBody::ReportFingerprints(former)).await?;
+            }
+            if !outdated.is_empty() {
+                // The acceptance covers the secrets on record, and the Region does not report those of a former file itself.
+                if let Some(secrets) = files.secrets() {
+                    super::own_entry::report(handles, RecoveryBody::ReportSecrets(secrets)).await?;
+                }
+                super::own_entry::report(handles, RecoveryBody::AcceptSecrets).await?;
             }
 
             let kinds = accepted.iter().map(|kind| kind.as_str().to_owned()).collect();

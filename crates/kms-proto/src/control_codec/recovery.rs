@@ -203,7 +203,7 @@ pub(super) fn parse_of_region(
 fn secrets(secrets: &Secrets) -> pb::RegionSecrets {
     pb::RegionSecrets {
         in_use: Some(secrets_in_use(&secrets.in_use)),
-        missed: secrets.missed.iter().map(|secret| secret.0).collect(),
+        withdrawn: secrets.withdrawn.iter().map(|secret| secret.0).collect(),
         withdrawn_at_ms: secrets.withdrawn_at.map(Timestamp::millis),
     }
 }
@@ -211,7 +211,7 @@ fn secrets(secrets: &Secrets) -> pb::RegionSecrets {
 fn parse_secrets(m: pb::RegionSecrets) -> Secrets {
     Secrets {
         in_use: parse_secrets_in_use(m.in_use.unwrap_or_default()),
-        missed: m.missed.into_iter().map(SecretId).collect(),
+        withdrawn: m.withdrawn.into_iter().map(SecretId).collect(),
         withdrawn_at: m.withdrawn_at_ms.map(Timestamp::from_millis),
     }
 }

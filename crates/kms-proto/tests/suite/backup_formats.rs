@@ -52,6 +52,7 @@ fn header() -> BackupHeader {
         regions: Default::default(),
         succeeds: 0,
         secret_withdrawn_at: None,
+        known_batches: Vec::new(),
     }
 }
 
@@ -248,4 +249,15 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn the_members_of_format_level_11_follow_the_earlier_ones_in_a_header() {
+    let secret_withdrawn_at = Some(Timestamp::from_millis(2));
+    let header = BackupHeader { succeeds: 1, secret_withdrawn_at, known_batches: vec![(3, 4)], ..stamped_header() };
+    let added = hex::decode("b1040100000000000000b80402c2040b0903000000000000001004").unwrap();
+
+    let bytes = [encode_header(&stamped_header()), added].concat();
+    assert_eq!(encode_header(&header), bytes);
+    assert_eq!(decode_header(&bytes), Ok(header));
 }

@@ -92,9 +92,9 @@ async fn restore(cluster: &Cluster, terms: &Terms, key: &SealedKey) -> Result<Ke
 
 async fn restore_at(cluster: &Cluster, at: &str, terms: &Terms, key: &SealedKey) -> Result<KeyReport, KmsError> {
     let restore = cluster.at(at).restore_from(terms.clone());
-    let plan = restore.plan(key).report;
+    let plan = restore.plan(key);
     let restored = restore.restore(&AuditDetails::default(), key).await?;
-    assert_eq!(plan, restored, "the plan says what is done");
+    assert_eq!(KeyReport { is_changed: plan.step.is_some(), ..plan.report }, restored, "the plan says what is done");
     Ok(restored)
 }
 

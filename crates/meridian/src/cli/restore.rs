@@ -24,8 +24,7 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 /// What every command says about a partial backup, without the full stop.
-pub(super) const PARTIAL: &str =
-    "The backup is partial: its Region was incomplete, so keys and revocations may be missing";
+pub(super) const PARTIAL: &str = "The backup is partial: its Region was incomplete, or files were not copied, so keys and revocations may be missing";
 /// Most reads of a folder whose files are being replaced.
 const READS_MAX: usize = 5;
 
@@ -91,7 +90,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "ID", conflicts_with = "verify")]
     source_cluster: Option<ShortKeyId>,
     /// Merge this backup although the cluster has another history. Keys that this cluster has created stay as they are. For
-    /// other keys the later change wins, and users and roles are only added.
+    /// other keys the later change wins, and users and roles are added. A restored cluster also takes its withdrawals of access.
     #[arg(long, requires = "new_cluster")]
     second_cluster: bool,
     /// Do not ask for confirmation.
@@ -173,7 +172,7 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
             Ok(())
         }
         Some(_) if plan.is_partial && plan.options.new_cluster => Err(Failure::failed(format!(
-            "the backup is partial, so {region} is still incomplete. Restore an earlier backup too. If that is of an earlier \
+            "the backup is partial, so {region} is still incomplete. Restore a complete one too. If that is of an earlier \
              cluster, add --second-cluster. If there is none, give the rest up: meridian region stop-waiting {region}"
         ))
         .into()),

@@ -113,7 +113,7 @@ impl ControlState {
     fn accept_secrets(&self, region: &RegionName) -> Step {
         let old = self.full_line(region)?;
         let mut entry = old.clone();
-        entry.recovery.secrets.missed.clear();
+        entry.recovery.secrets.accept();
         put_line(old, entry)
     }
 

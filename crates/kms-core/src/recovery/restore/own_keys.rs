@@ -26,15 +26,19 @@ impl std::fmt::Debug for OwnKeys<'_> {
 }
 
 impl OwnKeys<'_> {
-    /// Returns whether a key exists, is younger than the cluster, and has not come from a backup.
+    /// Returns whether a key exists, is younger than the cluster, and has not come from another cluster's backup.
     #[must_use]
     pub fn has(&self, key_id: &KeyId) -> bool {
-        if let Some(set) = self.control.key_set(key_id) {
-            let is_restored = self.control.history(key_id).is_some_and(|history| history.restored);
-            return self.is_after_founding(set.created_at) && !is_restored;
-        }
-        let is_young = self.regional.key(key_id).is_some_and(|record| self.is_after_founding(record.created_at));
-        is_young && !(self.is_adopted)(key_id)
+        let record = self.regional.key(key_id);
+        let Some(set) = self.control.key_set(key_id) else {
+            return record.is_some_and(|record| self.is_after_founding(record.created_at))
+                && !(self.is_adopted)(key_id);
+        };
+
+        // The control log does not say whose backup has returned a key. Only the Regions that hold it know.
+        let is_restored = self.control.history(key_id).is_some_and(|history| history.restored);
+        let may_be_foreign = is_restored && (record.is_none() || (self.is_adopted)(key_id));
+        self.is_after_founding(set.created_at) && !may_be_foreign
     }
 
     /// Returns whether a key of the backup would count as this cluster's own once it has returned. That happens in a spare
@@ -43,7 +47,8 @@ impl OwnKeys<'_> {
     pub fn needs_adoption(&self, key: &KeyBackup) -> bool {
         let record = &key.record;
         let is_new = self.regional.key(&record.key_id).is_none();
-        is_new && !record.is_multi_region() && self.is_after_founding(record.created_at)
+        let created_at = key.set.as_ref().map_or(record.created_at, |set| set.created_at);
+        is_new && self.is_after_founding(created_at)
     }
 
     /// Returns whether a tombstone would take something from one of these keys.

@@ -93,8 +93,8 @@ impl Restorer {
     #[must_use]
     pub fn needs_shared(&self, control: &ControlState) -> bool {
         let revisions = control.identities().revision().zip(self.revision());
-        self.terms.new_cluster
-            || revisions.is_some_and(|(own, saved)| own.lacks(&saved)) && self.decides(control.identities())
+        let is_lost = self.terms.is_skipped || revisions.is_some_and(|(own, saved)| own.lacks(&saved));
+        self.terms.new_cluster || is_lost && self.decides(control.identities())
     }
 
     /// Plans one part of [`SharedBackup::stages`] or [`SharedBackup::withdrawals`]. The commands must be proposed in order,
@@ -119,7 +119,12 @@ impl Restorer {
         {
             plans.extend(control.operators().missing_of(operators).map(plan_operator));
         }
+
         if self.terms.is_second_cluster {
+            // A cluster that was never restored has created all its principals, so no other cluster speaks for them.
+            if control.has_only_own_history() {
+                plans = plans.into_iter().map(only_added).collect();
+            }
             plans.extend(self.plan_entries(part, control).into_iter().map(only_added));
         } else if self.terms.new_cluster {
             plans.extend(self.plan_entries(part, control));
@@ -129,7 +134,7 @@ impl Restorer {
         plans
     }
 
-    /// Plans a switch that is later than the cluster's. Only a new cluster gets one that opens access.
+    /// Plans a switch that is later than the cluster's. Only the cluster's lost predecessor can open access.
     fn plan_switch(&self, switch: &Switch, directory: &IdentityState) -> Option<SharedPlan> {
         if !switch.supersedes(directory.switch(&switch.of)) {
             return None;
@@ -147,7 +152,11 @@ impl Restorer {
             Some(_) => SharedFate::Replaced,
         };
         let plan = SharedPlan { item, fate, body: Some(restore(IdentityChange::PutSwitch(switch.clone()))) };
-        Some(if self.terms.new_cluster || switch.position != Position::On { plan } else { only_named(plan) })
+        Some(match switch.position {
+            Position::On if self.terms.is_second_cluster => only_added(plan),
+            Position::On if !self.terms.new_cluster => only_named(plan),
+            _ => plan,
+        })
     }
 
     /// Plans a part as if the cluster were new.

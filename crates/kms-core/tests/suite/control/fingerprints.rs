@@ -109,3 +109,32 @@ fn a_report_of_secrets_is_bounded_and_needs_its_level() {
     assert_eq!(too_many.level(), FormatLevel::STABLE);
     Log::with_key(false).refuses(&a(), too_many, Refusal::Malformed);
 }
+
+#[test]
+fn a_secret_that_returns_is_the_fault_of_its_own_region() {
+    let mut log = with_equal_secrets();
+    log.does(&a(), secrets(&[4, 2], Some(8)));
+    log.does(&b(), secrets(&[4, 2], Some(8)));
+
+    log.does(&b(), secrets(&[1, 2, 3], Some(8)));
+    assert_eq!((outdated(&log, &a()), outdated(&log, &b())), (vec![], vec![FileKind::Principals]));
+    log.does(&b(), secrets(&[4, 2, 3], Some(8)));
+    assert_eq!((outdated(&log, &a()), outdated(&log, &b())), (vec![], vec![]));
+}
+
+#[test]
+fn the_first_reports_show_a_change_that_was_missed_before_the_upgrade() {
+    for (later, expected) in [(&[4][..], vec![FileKind::Principals]), (&[1, 4], vec![])] {
+        for order in [[a(), b()], [b(), a()]] {
+            let mut log = Log::with_key(false);
+            log.does(&a(), report("first"));
+            log.does(&b(), report("first"));
+            log.does(&a(), report("second"));
+
+            for region in order {
+                log.does(&region, secrets(if region == a() { later } else { &[1] }, None));
+            }
+            assert_eq!((outdated(&log, &a()), outdated(&log, &b())), (vec![], expected.clone()));
+        }
+    }
+}

@@ -71,7 +71,9 @@ impl File<'_> {
     async fn write(&mut self, recipient: &BackupRecipient) -> Result<(SentBackup, pb::BackupPart), Status> {
         let source = &self.handles.backup_source();
         let coverage = self.handles.backups.coverage_of_file(self.handles.service.published());
-        let is_partial = self.handles.backups.is_incomplete(self.handles.service.published());
+        // An empty store or a copy cannot know what it lacks until a leader has filled it.
+        let is_unchecked = source.has_no_cluster() || source.control.status().doubt.is_some();
+        let is_partial = is_unchecked || self.handles.backups.is_incomplete(self.handles.service.published());
         let mut snapshot = Snapshot::take(source, recipient).covering(coverage, None);
         snapshot.header.is_partial = is_partial;
 

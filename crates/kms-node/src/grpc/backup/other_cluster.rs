@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use tonic::Status;
 
 /// The advice when a backup is of no lost predecessor.
-const WRONG_CLUSTER: &str = "Check --cluster: a rehearsal's backup does not belong in production. To add only what this cluster \
-    lacks, add --second-cluster, and read the plan";
+const WRONG_CLUSTER: &str = "Check --cluster: a rehearsal's backup does not belong in production. If you are sure that it belongs \
+    here, add --second-cluster, and read the plan";
 
 /// The parts of a request that would change keys which this cluster has created.
 #[derive(Debug, Default)]

@@ -187,6 +187,7 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
     }
     check_signer(handles, request)?;
     let landmarks = request.landmarks.as_deref().map(decode_shared).transpose();
+    let landmarks = landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?;
     let stamping = match header.signing_key_id {
         Some(_) => Stamping::Recorded,
         None if request.is_current => Stamping::Folder,
@@ -203,7 +204,11 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         new_cluster: request.new_cluster,
         is_second_cluster: check_history(handles, &header, request)?,
         has_other_authority: !header.authorities.is_empty() && !is_of_installation(&header, &authorities(&handles.tls)),
-        landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
+        is_skipped: handles
+            .control
+            .has_skipped(landmarks.as_ref())
+            .map_err(|error| Status::internal(error.to_string()))?,
+        landmarks,
         keys_only: request.keys_only,
         brought_back: key_ids("destroyed_key_ids", &request.destroyed_key_ids)?,
         answers: answers(request)?,

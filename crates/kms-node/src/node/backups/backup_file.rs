@@ -49,6 +49,13 @@ pub(crate) struct BackupSource {
     pub(crate) tls: Arc<crate::tls::NodeTls>,
 }
 
+impl BackupSource {
+    /// Returns whether the control state is still empty.
+    pub(crate) fn has_no_cluster(&self) -> bool {
+        self.control.state().regions().next().is_none()
+    }
+}
+
 /// The state of a Region at one moment, without key material.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
@@ -153,8 +160,8 @@ pub(crate) fn begin(
     recipient: &BackupRecipient,
     lacking: Option<Lacking>,
 ) -> Result<(BackupSealer, Vec<u8>), CryptoError> {
-    // Versions without stamps refuse a header with this mark.
-    header.is_partial &= header.signing_key_id.is_some();
+    // Versions without stamps refuse a header with this mark. An empty store has no stamps whatever the cluster's version.
+    header.is_partial &= header.signing_key_id.is_some() || source.has_no_cluster();
 
     let Some(lacking) = lacking.filter(|_| header.signing_key_id.is_some()) else {
         return BackupSealer::begin(recipient, &encode_header(&header), &SystemEntropy);
@@ -191,6 +198,7 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         cluster_keys,
         regions,
         succeeds: 0,
+        known_batches: Vec::new(),
         secret_withdrawn_at: source.control.state().secret_withdrawn_at(source.service.region()),
     }
 }

@@ -101,7 +101,7 @@ impl OwnFingerprints {
     }
 
     /// Returns the secrets in the files in use; `None` on a witness.
-    fn secrets(&self) -> Option<SecretsInUse> {
+    pub(crate) fn secrets(&self) -> Option<SecretsInUse> {
         let principals = self.principals.as_ref()?.file.load().secrets.iter().copied().take(SECRETS_MAX).collect();
         Some(SecretsInUse { principals, recipient: self.recipient.as_ref().map(SecretId::of) })
     }
@@ -115,7 +115,7 @@ impl OwnFingerprints {
         is_news.then_some(secrets)
     }
 
-    /// Returns the files in use with a secret that another Region has withdrawn.
+    /// Returns the files in use with a secret that was withdrawn.
     pub(crate) fn outdated_files(&self, state: &ControlState) -> BTreeSet<FileKind> {
         state.outdated_files(&self.region, &self.secrets().unwrap_or_default())
     }

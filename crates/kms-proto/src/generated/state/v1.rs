@@ -260,9 +260,9 @@ pub struct AcceptSecrets {}
 pub struct RegionSecrets {
     #[prost(message, optional, tag = "1")]
     pub in_use: ::core::option::Option<SecretsInUse>,
-    /// Those that another Region has withdrawn, ascending.
+    /// Those that any Region has withdrawn, unless this one may keep them; ascending.
     #[prost(fixed64, repeated, tag = "2")]
-    pub missed: ::prost::alloc::vec::Vec<u64>,
+    pub withdrawn: ::prost::alloc::vec::Vec<u64>,
     /// When the Region itself has last withdrawn one.
     #[prost(uint64, optional, tag = "3")]
     pub withdrawn_at_ms: ::core::option::Option<u64>,
@@ -2439,6 +2439,17 @@ pub struct BackupHeader {
     /// From format level 11 on: when the Region had last withdrawn a secret from its principals file, or its recipient.
     #[prost(uint64, optional, tag = "71")]
     pub secret_withdrawn_at_ms: ::core::option::Option<u64>,
+    /// In a folder, from format level 11 on: how far the Region's changes were known to go, whether or not the store had them.
+    #[prost(message, repeated, tag = "72")]
+    pub known_batches: ::prost::alloc::vec::Vec<KnownBatch>,
+}
+/// The last batch of a generation in which a caller has changed something.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KnownBatch {
+    #[prost(fixed64, tag = "1")]
+    pub generation: u64,
+    #[prost(uint64, tag = "2")]
+    pub batch: u64,
 }
 /// A generation of a backup folder whose contents a store did not have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

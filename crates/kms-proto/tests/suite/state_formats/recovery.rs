@@ -111,7 +111,7 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
 
     let mut with_secrets = restored.clone();
     with_secrets.recovery.secrets =
-        Secrets { in_use: used_secrets(), missed: [SecretId(1)].into(), withdrawn_at: Some(at(5)) };
+        Secrets { in_use: used_secrets(), withdrawn: [SecretId(1)].into(), withdrawn_at: Some(at(5)) };
 
     vec![
         ("region-secrets", ControlChange::PutRegion(Arc::new(with_secrets))),
@@ -169,11 +169,8 @@ fn secrets() -> impl Strategy<Value = Secrets> {
     let id = || any::<u64>().prop_map(SecretId);
     let in_use = (btree_set(id(), 0..3), option::of(id()))
         .prop_map(|(principals, recipient)| SecretsInUse { principals, recipient });
-    (in_use, btree_set(id(), 0..3), option::of(strategies::time())).prop_map(|(in_use, missed, withdrawn_at)| Secrets {
-        in_use,
-        missed,
-        withdrawn_at,
-    })
+    (in_use, btree_set(id(), 0..3), option::of(strategies::time()))
+        .prop_map(|(in_use, withdrawn, withdrawn_at)| Secrets { in_use, withdrawn, withdrawn_at })
 }
 
 fn cluster_restore() -> impl Strategy<Value = ClusterRestore> {

@@ -90,6 +90,7 @@ mod tests {
             regions: Default::default(),
             succeeds: 0,
             secret_withdrawn_at: None,
+            known_batches: Vec::new(),
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1
     }

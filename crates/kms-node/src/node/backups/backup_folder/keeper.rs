@@ -27,6 +27,7 @@ use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
 use kms_proto::regional_codec::Row;
 use kms_types::{RegionName, Timestamp};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -47,6 +48,8 @@ const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 const CHANGES_BYTES_MIN: u64 = 64 << 20;
 /// Most lacking generations that a header names. The next store waits again for any others.
 const LACKING_MAX: usize = 64;
+/// Most batches that a header names, because its size is limited.
+const KNOWN_BATCHES_MAX: usize = 16;
 /// Bytes of a full backup in one write.
 const WRITE_BYTES: usize = 256 * 1024;
 
@@ -74,6 +77,8 @@ struct HeaderFacts {
     regions: BTreeSet<RegionName>,
     secret_withdrawn_at: Option<Timestamp>,
     is_partial: bool,
+    /// Stands for the known batches that the store lacks.
+    missing_period: Option<(Timestamp, Timestamp)>,
 }
 
 /// A new file of changes, and the state at which it begins.
@@ -175,6 +180,7 @@ impl Keeper {
             regions: installation::regions(&control),
             secret_withdrawn_at: control.secret_withdrawn_at(&self.files.region),
             is_partial: self.folder.is_incomplete(),
+            missing_period: self.folder.reached.missing_period(&self.folder.recorded()),
         };
         if facts != self.facts {
             self.facts = facts;
@@ -217,13 +223,12 @@ impl Keeper {
         };
         let (file, taken_at) = (FolderFile { kind: Kind::Full, ..changes }, snapshot.header.origin.taken_at);
         let is_stamped = snapshot.header.signing_key_id.is_some();
-        let mut removable = survey.removable(file, taken_at, is_stamped);
-        if !self.folder.reached.lost.items().is_empty() {
-            // The merged files have the only copy of those changes.
-            removable
-                .retain(|file| survey.0.iter().any(|entry| entry.file == *file && entry.standing == Standing::Written));
-        }
-        let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
+
+        // Only the merged files have changes that the cluster has lost. The next store must find them there too.
+        let has_lost_changes = !self.folder.reached.lost.items().is_empty();
+        let settled = if has_lost_changes { survey.without_merges() } else { survey.clone() };
+        let removable = settled.removable(file, taken_at, is_stamped);
+        let covered = settled.covered(file).filter(|it| it.file.kind != Kind::Restored);
         let covered = Coverage { files: covered.map(|it| (self.files.name(it.file), it.bytes)).collect(), positions };
         snapshot.header = self.marked(snapshot.header);
         let snapshot = snapshot.covering(covered, self.lacking(&survey));
@@ -404,8 +409,18 @@ impl Keeper {
         }
         if level >= FormatLevel::STABLE {
             header.succeeds = self.succeeds;
+            header.known_batches = self.known_batches();
         }
         header
+    }
+
+    /// Returns [`BackupHeader::known_batches`]. If there are too many, those that the store lacks come first, then the latest.
+    fn known_batches(&self) -> Vec<(u64, u64)> {
+        let reached = &self.folder.reached;
+        let mut known = [self.folder.recorded().0, reached.own_changes().0].concat();
+        known.sort_by_cached_key(|position| (reached.includes(position), Reverse(position.at)));
+        known.dedup();
+        known.iter().take(KNOWN_BATCHES_MAX).map(|position| (position.generation, position.batch)).collect()
     }
 
     /// Returns the header of a file of changes, and its first record with the Region's signature.

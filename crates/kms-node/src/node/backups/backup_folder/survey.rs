@@ -69,6 +69,15 @@ impl Survey {
         lacking.map(|generation| (generation, bytes(generation))).collect()
     }
 
+    /// Returns the survey as it was before this store merged any file.
+    pub(super) fn without_merges(&self) -> Self {
+        let unmerged = |entry: &Entry| match entry.standing {
+            Standing::Merged(_) => Entry { standing: Standing::Lacking, ..*entry },
+            Standing::Written | Standing::Lacking => *entry,
+        };
+        Self(self.0.iter().map(unmerged).collect())
+    }
+
     /// Returns the last readable header of a generation.
     pub(super) fn header(&self, files: &RegionFiles, generation: Generation) -> Option<BackupHeader> {
         let mut own =
