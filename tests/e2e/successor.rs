@@ -17,9 +17,13 @@ async fn a_deleted_replica_gives_no_access_to_its_successor() {
     for order in [["deleted", "successor"], ["successor", "deleted"]] {
         let mut new = Installed::start(&[EU], &[]).await;
         let restore = async |name, more: &[&str]| backups.restore(binary::meridian(), &new, name, more).await;
-        for name in order {
-            drop(restore(name, &[]).await.done());
-        }
+
+        // No leader had filled the older copy, so its backup alone leaves the Region incomplete.
+        let first = restore(order[0], &[]).await;
+        let is_partial = order[0] == "deleted";
+        assert_eq!((first.code, first.stderr.contains("is partial")), (i32::from(is_partial), is_partial), "{first:?}");
+        drop(restore(order[1], &[]).await.done());
+
         // These backups show their replicas, so the operator's word changes nothing.
         drop(restore("deleted", &["--same-replica", key]).await.done());
         assert_eq!(
