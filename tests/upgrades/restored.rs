@@ -33,7 +33,8 @@ impl Restored {
         let folders = HOLDERS.map(|region| (region, BackupFolder::create()));
         let restored = Self::lose(released, &folders).await;
         for (region, folder) in &folders {
-            drop(folder.restore(cluster, &["--to", region, "--yes", "--new-cluster"]).await.done());
+            // The cluster is in use, and older than the lost one.
+            drop(folder.restore(cluster, &["--to", region, "--yes", "--new-cluster", "--second-cluster"]).await.done());
         }
         Some(restored)
     }
