@@ -16,8 +16,9 @@ from pathlib import Path
 from harness.cluster import Cluster
 from harness.regions import PRINCIPALS
 
-# Scripts that depend on timeouts of a second or two. They run last, with the machine to themselves.
-TIMED = {"acceptance.agent", "acceptance.applications", "acceptance.scenarios"}
+# Scripts that depend on timeouts of a second or two, or on many RSA keys within a request's timeout. They run last,
+# with the machine to themselves.
+TIMED = {"acceptance.agent", "acceptance.applications", "acceptance.key_spec_matrix", "acceptance.scenarios"}
 PRINTING = threading.Lock()
 
 # Each script with its arguments. ENDPOINT and MERIDIAN are replaced.
