@@ -2,7 +2,7 @@
 
 use meridian_tests::deleted_replica::DeletedReplica;
 use meridian_tests::installed::Installed;
-use meridian_tests::{EU, REGIONS, US, binary};
+use meridian_tests::{AP, EU, REGIONS, US, binary};
 use std::path::Path;
 
 /// The first format level whose backups have stamps.
@@ -96,12 +96,14 @@ async fn restore(backups: &DeletedReplica, cluster: &Installed, name: &str, asks
     drop(answer.done());
 }
 
-/// Restarts every node with the version under test. The backups also name the primary Region, which is given up.
+/// Restarts every node with the version under test. The backups also name other Regions, which are given up.
 async fn restart(cluster: &mut Installed) {
     for region in REGIONS {
         assert!(cluster.stop(region).success(), "{region} ends in good order");
         cluster.start_again_with(region, binary::meridian()).await;
     }
-    drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
+    for region in [US, AP] {
+        drop(cluster.cli(&["region", "stop-waiting", region, "--yes"]).await.done());
+    }
     cluster.until_settled().await;
 }
