@@ -1,11 +1,12 @@
 //! The backup of another cluster never changes a key that this cluster has created.
 
 use crate::backup_folder::{grant, grants, start};
-use crate::self_restore::{SELF_RESTORE, copy, put_back};
+use crate::health::finds;
+use crate::self_restore::{SELF_RESTORE, copy, error_for, lose_disk, put_back, started};
 use crate::whole_restore::AS_NEW;
 use aws_sdk_kms::types::KeyState;
 use meridian_tests::backup_folder::BackupFolder;
-use meridian_tests::{US, keys};
+use meridian_tests::{EU, US, keys};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,4 +71,34 @@ async fn a_rehearsal_is_refused_and_an_operator_who_insists_gets_only_its_new_ke
     let records =
         production.cli(&["audit", "search", "--operation", "RestoreKeys", "--output", "json"]).await.done().stdout;
     assert!(records.contains(&new) && !records.contains(&own[0]), "{records}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_spare_that_was_tried_out_awaits_each_region_and_knows_the_restored_keys_after_a_lost_disk() {
+    let [folder, spare_folder] = [(); 2].map(|()| BackupFolder::create());
+    let mut spare = started(&spare_folder).await;
+    keys::create_primary(&spare.kms(US)).await;
+
+    let lost = start(&[US, EU], &folder, "recipients = [\"any\"]\n").await;
+    let key_ids = [keys::create(&lost.kms(US)).await, keys::create_primary(&lost.kms(US)).await];
+    lost.until_settled().await;
+    let daily = folder.back_up(&lost, US, "daily").await;
+    for key_id in &key_ids {
+        lost.kms(US).disable_key().key_id(key_id).send().await.unwrap();
+    }
+    drop(lost);
+
+    drop(folder.restore(&spare, &["--to", EU, "--new-cluster", "--second-cluster", "--yes"]).await.done());
+    finds(&spare, "incomplete").await;
+    assert_eq!(error_for(&spare.kms(US), &key_ids[0]).await, "DependencyTimeoutException");
+    drop(daily.restore(&spare, &AS_NEW).await.done());
+    spare.until_settled().await;
+
+    lose_disk(&mut spare);
+    spare.start_again(US).await;
+    spare.until_settled().await;
+    drop(folder.restore(&spare, &AS_NEW).await.done());
+    for key_id in &key_ids {
+        assert_eq!(keys::state(&spare.kms(US), key_id).await, Some(KeyState::Disabled));
+    }
 }

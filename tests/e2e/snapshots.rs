@@ -4,12 +4,12 @@
 
 use crate::backup_folder::{folder_becomes, start, status};
 use crate::health::finds;
-use crate::self_restore::{SELF_RESTORE, copy, put_back, started};
+use crate::self_restore::{SELF_RESTORE, copy, lose_disk, put_back, started};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
 
-async fn restart(cluster: &mut Installed) {
+pub(crate) async fn restart(cluster: &mut Installed) {
     assert!(cluster.stop(US).success());
     cluster.start_again(US).await;
     folder_becomes(cluster, "current").await;
@@ -71,10 +71,11 @@ async fn a_user_and_a_changed_secret_that_only_the_folder_knows_of_are_a_finding
 
         restart(&mut cluster).await;
         let shown = finds(&cluster, "lost-changes").await;
-        assert!(shown.contains("/orders") && shown.contains("withdrawn from the principals file"), "{shown}");
+        assert!(shown.contains("/orders") && shown.contains("gone back to a principals file"), "{shown}");
     }
 
     drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
+    drop(cluster.cli(&["region", "accept-files", US, "--yes"]).await.done());
     drop(folder.restore(&cluster, &["--to", US, "--yes"]).await.done());
     cluster.until_settled().await;
     let records = cluster.cli(&["audit", "search", "--operation", "StopWaiting", "--output", "json"]).await;
@@ -124,4 +125,65 @@ async fn a_moved_data_directory_that_starts_before_the_others_lacks_nothing() {
     cluster.start_again(AP).await;
     cluster.until_settled().await;
     cluster.kms(US).create_alias().alias_name("alias/new").target_key_id(key_id).send().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_changes_outlast_the_disk_of_the_region_that_has_found_them() {
+    let folder = BackupFolder::create();
+    let mut cluster = start(&REGIONS, &folder, "").await;
+    cluster.until_settled().await;
+    let snapshots = REGIONS.map(|region| (region, cluster.directory().join(format!("{region}.snapshot"))));
+    REGIONS.into_iter().for_each(|region| cluster.kill(region));
+    snapshots.iter().for_each(|(region, snapshot)| copy(&cluster.data_dir(region), snapshot));
+
+    cluster.start_all().await;
+    drop(cluster.cli(&["identity", "user", "create", "orders"]).await.done());
+    restart(&mut cluster).await;
+    REGIONS.into_iter().for_each(|region| cluster.kill(region));
+    for (region, snapshot) in &snapshots {
+        put_back(snapshot, &cluster.data_dir(region));
+        cluster.start_without_waiting(region);
+    }
+    eventually("the copies are accepted", || async {
+        (cluster.cli(&["region", "accept-restored", "--yes"]).await.code == 0).then_some(())
+    })
+    .await;
+    drop(folder.restore(&cluster, &["--to", US, "--yes"]).await.done());
+    finds(&cluster, "lost-changes").await;
+
+    lose_disk(&mut cluster);
+    cluster.start_again(US).await;
+    assert!(finds(&cluster, "lost-changes").await.contains("/orders"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn daily_backups_keep_the_last_file_from_before_each_return_to_a_snapshot() {
+    let daily = BackupFolder::create();
+    let mut cluster = Installed::make(&[US], &[]);
+    cluster.serve_http();
+    cluster.configure(US, "\n[backup]\nrecipients = [\"any\"]\n");
+    cluster.start_all().await;
+    cluster.until_settled().await;
+    let snapshot = cluster.directory().join("snapshot");
+    assert!(cluster.stop(US).success());
+    copy(&cluster.data_dir(US), &snapshot);
+
+    let [directory, recipient] = [&daily.path, &daily.recipient].map(|path| path.to_str().unwrap());
+    let of_day = |day: u32| daily.path.join(format!("{US}-2020010{day}T000000Z.backup"));
+    for days in [[1, 2], [3, 4], [5, 6]] {
+        cluster.start_again(US).await;
+        cluster.until_settled().await;
+        for day in days {
+            keys::create(&cluster.kms(US)).await;
+            let made =
+                cluster.cli(&["backup", US, "--to", directory, "--keep", "1", "--recipient", recipient]).await.done();
+            assert_eq!(made.stderr.contains("has no record of its backup"), [3, 5].contains(&day), "{made:?}");
+            std::fs::rename(daily.files("backup").pop().unwrap(), of_day(day)).unwrap();
+        }
+
+        cluster.kill(US);
+        std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
+        copy(&snapshot, &cluster.data_dir(US));
+    }
+    assert_eq!(daily.files("backup"), [2, 4, 6].map(of_day));
 }

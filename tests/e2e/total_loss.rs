@@ -2,7 +2,8 @@
 
 use crate::backup_folder::{folder_becomes, grant, grants, start};
 use crate::health::finds;
-use crate::self_restore::error_for;
+use crate::self_restore::{copy, error_for, put_back};
+use crate::snapshots::restart;
 use crate::whole_restore::{AS_NEW, listed, test_restore};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
@@ -99,6 +100,44 @@ async fn a_daily_file_does_not_hide_the_later_folder(way: Way) {
     cluster.until_settled().await;
 }
 
+async fn the_findings_of_a_snapshot_outlast_the_cluster(way: Way) {
+    let folder = BackupFolder::create();
+    let mut lost = start(&[US], &folder, SETTINGS).await;
+    lost.until_settled().await;
+    let snapshot = lost.directory().join("snapshot");
+    assert!(lost.stop(US).success());
+    copy(&lost.data_dir(US), &snapshot);
+
+    let principals = |cluster: &Installed| cluster.directory().join(US).join("principals.toml");
+    let wide = std::fs::read_to_string(principals(&lost)).unwrap();
+    std::fs::write(principals(&lost), wide.replace("administrator = true", "administrator = false")).unwrap();
+    lost.start_again(US).await;
+    drop(lost.cli(&["identity", "user", "create", "orders"]).await.done());
+    restart(&mut lost).await;
+
+    lost.kill(US);
+    put_back(&snapshot, &lost.data_dir(US));
+    std::fs::write(principals(&lost), &wide).unwrap();
+    lost.start_again(US).await;
+    finds(&lost, "former-file").await;
+    restart(&mut lost).await;
+
+    let mut cluster = lose(lost, &[US], &folder, way).await;
+    if matches!(way, Way::NewInstallation) {
+        std::fs::write(principals(&cluster), &wide).unwrap();
+        restart(&mut cluster).await;
+    }
+    drop(folder.restore(&cluster, &AS_NEW).await.done());
+    assert!(finds(&cluster, "lost-changes").await.contains("/orders"));
+    finds(&cluster, "former-file").await;
+
+    for acceptance in ["stop-waiting", "accept-files"] {
+        drop(cluster.cli(&["region", acceptance, US, "--yes"]).await.done());
+    }
+    drop(folder.restore(&cluster, &AS_NEW).await.done());
+    cluster.until_settled().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_awaited_region_waits_and_its_backups_end_no_wait_in_place() {
     an_awaited_region_waits_and_its_backups_end_no_wait(Way::InPlace).await;
@@ -117,4 +156,14 @@ async fn a_daily_file_does_not_hide_the_later_folder_in_place() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_daily_file_does_not_hide_the_later_folder_on_a_new_installation() {
     a_daily_file_does_not_hide_the_later_folder(Way::NewInstallation).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_findings_of_a_snapshot_outlast_the_cluster_in_place() {
+    the_findings_of_a_snapshot_outlast_the_cluster(Way::InPlace).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_findings_of_a_snapshot_outlast_the_cluster_on_a_new_installation() {
+    the_findings_of_a_snapshot_outlast_the_cluster(Way::NewInstallation).await;
 }

@@ -2,6 +2,7 @@
 
 use crate::ReadError;
 use crate::file::{BackupFile, Next, Opening};
+use kms_core::control::LossRecord;
 use kms_core::recovery::backup::{Coverage, KeyBackup, SharedBackup};
 use kms_core::recovery::restore::Source;
 use kms_crypto::KeyMaterial;
@@ -37,6 +38,8 @@ pub struct Backup {
     pub superseded: Vec<SharedBackup>,
     /// Whether a folder has later changes of the users and roles, but not the full backup to which they apply.
     pub has_unusable_changes: bool,
+    /// The loss records of its full backups, newest first. A store that has gone back does not know the earlier ones.
+    pub losses: Vec<LossRecord>,
     /// The material of the keys.
     pub materials: BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
     /// The files of a folder that this has whole, and the positions that it has reached.
@@ -52,6 +55,7 @@ impl Backup {
         let mut file = BackupFile::open(input, opening)?;
         let (mut source, mut shared) = (Source::default(), SharedBackup::default());
         let (mut materials, mut entries, mut policies) = (BTreeMap::new(), Vec::new(), BTreeSet::<Arc<str>>::new());
+        let mut losses = Vec::new();
         let (end, digest) = loop {
             let (item, secrets) = match file.next()? {
                 Next::Item(item, secrets) => (*item, secrets),
@@ -61,6 +65,7 @@ impl Backup {
                 BackupItem::Shared(part) => part.rows().for_each(|row| shared.absorb(&row)),
                 BackupItem::Removals(removals) => source.removals.extend(removals),
                 BackupItem::Coverage(covered) => entries.extend(covered),
+                BackupItem::Losses(record) => losses.push(record),
                 BackupItem::Key(mut key) => {
                     let key_id = key.record.key_id;
                     materials.extend(secrets.into_iter().map(|(id, material)| ((key_id, id), material)));
@@ -87,6 +92,7 @@ impl Backup {
             shared: vec![shared],
             superseded: Vec::new(),
             has_unusable_changes: false,
+            losses,
             materials,
             coverage,
         })

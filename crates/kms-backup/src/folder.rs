@@ -6,8 +6,9 @@
 mod sum;
 
 use crate::changes::ChangesFile;
+use crate::receipt::{matches_receipts, receipt_at};
 use crate::{Backup, FolderFile, Generation, Kind, Opening, ReadError, RegionFiles, Signed};
-use kms_core::recovery::backup::{Coverage, Reach};
+use kms_core::recovery::backup::{Coverage, Reach, Receipt};
 use kms_crypto::KeyMaterial;
 use kms_proto::folder_codec::FolderChange;
 use kms_types::Timestamp;
@@ -99,8 +100,24 @@ enum Content {
     Changes(Vec<(Timestamp, FolderChange, Vec<KeyMaterial>)>),
 }
 
-/// What a full backup covers of a file: its length, and the signing key for which that counts, or `None` for all.
-type Covered = BTreeMap<String, (u64, Option<[u8; 32]>)>;
+/// What a later full backup says about a file.
+struct Covered {
+    bytes: u64,
+    receipts: Vec<Receipt>,
+    /// The signing key for whose files that counts, or `None` for all.
+    signer: Option<[u8; 32]>,
+}
+
+/// Whether a restore needs a file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Need {
+    /// A later full backup has its contents.
+    No,
+    /// A later full backup covers other bytes under its name. It is a damaged or older copy of that file, or a bucket has kept
+    /// it from before a return to a snapshot. So it is read, but its damage does not count.
+    Possibly,
+    Yes,
+}
 
 impl FolderReader<'_> {
     /// Reads these files of the `listed` ones, which are all in the folder.
@@ -108,38 +125,9 @@ impl FolderReader<'_> {
     /// # Errors
     /// Fails when the file system does. Damage is collected instead.
     pub fn read(&self, listed: &[FolderFile], is_wanted: impl Fn(&FolderFile) -> bool) -> Result<Folder, ReadError> {
-        let (mut folder, mut covered, mut opened) = (Folder::default(), Covered::new(), Vec::new());
-        for &file in listed.iter().rev().filter(|file| file.kind != Kind::Restored && is_wanted(file)) {
-            let name = self.files.name(file);
-            // The changes of the directory apply to the state in their full backup, so that is read with them.
-            let needs_base = |last: &Opened| last.file.generation == file.generation && last.file.kind == Kind::Changes;
-            let is_covered = covered.contains_key(&name);
-            if self.reads_covered || opened.last().is_some_and(needs_base) {
-                covered.remove(&name);
-            }
-            match self.file(file, &covered, &mut folder) {
-                Ok(Some(mut read)) => {
-                    // Without stamps, no full backup says which files it covers.
-                    let is_needed = !is_covered && read.signed.header.signing_key_id.is_some();
-                    if let Some(missing) = missing_beside(file, listed, is_needed) {
-                        let text = format!("{} is missing", self.files.name(missing));
-                        folder.damage.extend((!folder.damage.contains(&text)).then_some(text));
-                        // No listing shows the missing file, so only this one can keep its generation from counting as merged.
-                        read.whole = Coverage::default();
-                    }
-                    let is_trusted = (self.is_own)(&read.signed) == Some(true);
-                    let key = (!is_trusted).then_some(read.signed.end.signing_key_id);
-                    for (name, bytes) in &read.whole.files {
-                        covered.entry(name.clone()).or_insert((*bytes, key));
-                    }
-                    opened.push(read);
-                }
-                Ok(None) => {}
-                Err(ReadError::Damaged(why)) => folder.damage.push(format!("{name}: {why}")),
-                Err(ReadError::Locked(why)) => folder.locked.push((file.generation, format!("{name}: {why}"))),
-                Err(ReadError::Failed(why)) => return Err(ReadError::Failed(format!("{name}: {why}"))),
-            }
-        }
+        let mut folder = Folder::default();
+        let opened = self.open_needed(listed, is_wanted, &mut folder)?;
+
         let mut sums: Vec<Sum> = Vec::new();
         let stamped: BTreeSet<_> = opened.iter().filter_map(|it| it.signed.header.signing_key_id).collect();
         for read in opened.into_iter().rev() {
@@ -163,21 +151,102 @@ impl FolderReader<'_> {
         Ok(folder)
     }
 
-    /// Reads a file, unless a later full backup covers it.
-    fn file(&self, file: FolderFile, covered: &Covered, folder: &mut Folder) -> Result<Option<Opened>, ReadError> {
-        let (name, path) = (self.files.name(file), self.files.path(file));
-        let failed = |error: io::Error| ReadError::Failed(format!("the file cannot be opened: {error}"));
-        (self.progress)();
-        let input = File::open(&path).map_err(failed)?;
-        let bytes = input.metadata().map_err(failed)?.len();
-        if let Some((_, key)) = covered.get(&name).filter(|(length, _)| *length >= bytes) {
-            let has_key = |key| crate::read_header(&path, file.kind).is_ok_and(|it| it.signing_key_id == Some(key));
-            if key.is_none_or(has_key) {
-                return Ok(None);
+    /// Reads the files that no later full backup covers, newest first. Adds their problems to `folder`.
+    fn open_needed(
+        &self,
+        listed: &[FolderFile],
+        is_wanted: impl Fn(&FolderFile) -> bool,
+        folder: &mut Folder,
+    ) -> Result<Vec<Opened>, ReadError> {
+        let mut covered = BTreeMap::new();
+        let mut opened: Vec<Opened> = Vec::new();
+        let mut last_need = Need::No;
+        let mut unreported = Folder::default();
+
+        for &file in listed.iter().rev().filter(|file| file.kind != Kind::Restored && is_wanted(file)) {
+            let name = self.files.name(file);
+            let failed = |why: ReadError| ReadError::Failed(format!("{name}: {why}"));
+            (self.progress)();
+
+            let mut need = self.need(file, covered.get(&name)).map_err(unopened).map_err(failed)?;
+            // The changes of the directory apply to the state in their full backup, so that is read with them.
+            if opened
+                .last()
+                .is_some_and(|last| last.file.generation == file.generation && last.file.kind == Kind::Changes)
+            {
+                need = need.max(last_need);
+            }
+            let problems = match need {
+                Need::No => continue,
+                Need::Possibly => &mut unreported,
+                Need::Yes => &mut *folder,
+            };
+
+            match self.file(file, problems) {
+                Ok(mut read) => {
+                    // Without stamps, no full backup says which files it covers.
+                    let is_needed = !covered.contains_key(&name) && read.signed.header.signing_key_id.is_some();
+                    if let Some(missing) = missing_beside(file, listed, is_needed) {
+                        let text = format!("{} is missing", self.files.name(missing));
+                        problems.damage.extend((!problems.damage.contains(&text)).then_some(text));
+                        // No listing shows the missing file, so only this one can keep its generation from counting as merged.
+                        read.whole = Coverage::default();
+                    }
+                    self.add_covered(&read, &mut covered);
+                    opened.push(read);
+                    last_need = need;
+                }
+                Err(ReadError::Damaged(why)) => problems.damage.push(format!("{name}: {why}")),
+                Err(ReadError::Locked(why)) => problems.locked.push((file.generation, format!("{name}: {why}"))),
+                Err(error @ ReadError::Failed(_)) => return Err(failed(error)),
             }
         }
+        Ok(opened)
+    }
+
+    fn add_covered(&self, read: &Opened, covered: &mut BTreeMap<String, Covered>) {
+        let is_trusted = (self.is_own)(&read.signed) == Some(true);
+        let signer = (!is_trusted).then_some(read.signed.end.signing_key_id);
+        for (name, bytes) in &read.whole.files {
+            covered.entry(name.clone()).or_insert(Covered { bytes: *bytes, receipts: Vec::new(), signer });
+        }
+
+        for (name, receipt) in &read.whole.receipts {
+            if let Some(file) = covered.get_mut(name)
+                && file.signer == signer
+            {
+                file.receipts.push(*receipt);
+            }
+        }
+    }
+
+    fn need(&self, file: FolderFile, covered: Option<&Covered>) -> io::Result<Need> {
+        let Some(covered) = covered else { return Ok(Need::Yes) };
+        let path = self.files.path(file);
+        let is_signed_by =
+            |key| crate::read_header(&path, file.kind).is_ok_and(|header| header.signing_key_id == Some(key));
+
+        if self.reads_covered
+            || std::fs::metadata(&path)?.len() > covered.bytes
+            || !covered.signer.is_none_or(is_signed_by)
+        {
+            return Ok(Need::Yes);
+        }
+        Ok(if matches_receipts(&path, file.kind, &covered.receipts)? { Need::No } else { Need::Possibly })
+    }
+
+    /// Reads a file. Adds damage after its first records to `folder`.
+    fn file(&self, file: FolderFile, folder: &mut Folder) -> Result<Opened, ReadError> {
+        let name = self.files.name(file);
+        let input = File::open(self.files.path(file)).map_err(unopened)?;
+        let bytes = input.metadata().map_err(unopened)?.len();
+        let mut whole = Coverage {
+            files: vec![(name.clone(), bytes)],
+            receipts: vec![(name.clone(), receipt_at(&input, bytes).map_err(unopened)?)],
+            positions: Vec::new(),
+        };
+
         let input = BufReader::new(Watched(input, self.progress));
-        let mut whole = Coverage { files: vec![(name.clone(), bytes)], positions: Vec::new() };
         let (signed, content) = if file.kind == Kind::Changes {
             let ((mut changes, signed), mut records) = (ChangesFile::open(input, self.opening)?, Vec::new());
             let outcome =
@@ -204,8 +273,12 @@ impl FolderReader<'_> {
         if (self.is_own)(&signed) == Some(false) {
             return Err(ReadError::Damaged(format!("{} has not signed this file", files.region)));
         }
-        Ok(Some(Opened { file, signed, content, whole }))
+        Ok(Opened { file, signed, content, whole })
     }
+}
+
+fn unopened(error: io::Error) -> ReadError {
+    ReadError::Failed(format!("the file cannot be opened: {error}"))
 }
 
 /// Returns the file that must be in the folder beside a file that is read, and is not.

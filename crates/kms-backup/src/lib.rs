@@ -8,12 +8,14 @@ mod contents;
 mod file;
 mod folder;
 mod names;
+mod receipt;
 
 pub use changes::Position;
 pub use contents::{Backup, Signed};
 pub use file::{Opening, read_header, with_identity};
 pub use folder::{Folder, FolderReader};
 pub use names::{FolderFile, Generation, Kind, RegionFiles};
+pub use receipt::{Contents, matches_receipts};
 
 /// Why a file cannot be read. The text is for operators.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

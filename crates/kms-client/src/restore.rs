@@ -86,6 +86,8 @@ pub struct Plan {
 struct Source {
     backup: Backup,
     is_foreign: bool,
+    /// Whether a plan has shown that it has no key, user or role of the cluster.
+    is_unrelated: bool,
     /// Whether the Region's present store has written to it.
     is_current: bool,
     is_folder: bool,
@@ -103,7 +105,13 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
                 return Err(ClientError::failed(format!("this is not a backup of the cluster {named}")));
             }
             (
-                vec![Source { backup: *backup, is_foreign: options.new_cluster, is_current: false, is_folder: false }],
+                vec![Source {
+                    backup: *backup,
+                    is_foreign: options.new_cluster,
+                    is_unrelated: false,
+                    is_current: false,
+                    is_folder: false,
+                }],
                 None,
             )
         }
@@ -112,20 +120,13 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
             (sources, Some(facts))
         }
     };
-    let mut findings = Findings::default();
-    for index in 0..sources.len() {
-        let Some((source, later)) = sources.get_mut(..=index).and_then(<[_]>::split_last_mut) else { continue };
-        let header = &source.backup.signed.header;
-        if header.region != *region || header.cluster_id != *client.cluster_id() {
-            let (of, cluster) = (&header.region, &header.cluster_id);
-            let text =
-                format!("this is a backup of {of} in the cluster {cluster}; if that Region was removed, add it again");
-            return Err(ClientError::failed(text));
-        }
-        // The Region compares each source with its store alone, which lacks the tombstones of the others so far.
-        later.iter().for_each(|later| source.backup.source.add_removals(&later.backup.source));
-        Sending { client, region, source, options: &options, agreed: None }.send(&mut findings).await?;
+
+    let mut findings = compare(client, region, &mut sources, &options).await?;
+    if options.second_cluster && !findings.has_own_items {
+        sources.iter_mut().for_each(|source| source.is_unrelated = true);
+        findings = compare(client, region, &mut sources, &options).await?;
     }
+
     for named in options.brought_back.iter().chain(options.answers.keys()) {
         let key_id = named.as_str();
         if options.brought_back.contains(named) && findings.destroyed.contains(key_id) {
@@ -162,6 +163,25 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
         absent_regions,
         sources,
     })
+}
+
+/// Lets the Region compare each source with its state.
+async fn compare(client: &Client, region: &RegionName, sources: &mut [Source], options: &Options) -> Result<Findings> {
+    let mut findings = Findings::default();
+    for index in 0..sources.len() {
+        let Some((source, later)) = sources.get_mut(..=index).and_then(<[_]>::split_last_mut) else { continue };
+        let header = &source.backup.signed.header;
+        if header.region != *region || header.cluster_id != *client.cluster_id() {
+            let (of, cluster) = (&header.region, &header.cluster_id);
+            let text =
+                format!("this is a backup of {of} in the cluster {cluster}; if that Region was removed, add it again");
+            return Err(ClientError::failed(text));
+        }
+        // The Region compares each source with its store alone, which lacks the tombstones of the others so far.
+        later.iter().for_each(|later| source.backup.source.add_removals(&later.backup.source));
+        Sending { client, region, source, options, agreed: None }.send(&mut findings).await?;
+    }
+    Ok(findings)
 }
 
 /// Carries out a plan, and returns what has changed. `identity` opens the secrets of access keys.

@@ -284,7 +284,7 @@ fn of_files(it: &Condition) -> Vec<Finding> {
 
     let former = it.former_files.iter().map(|kind| {
         let (file, action) = file_and_action(*kind);
-        let cause = format!("{region} has gone back to a {file} that it had replaced, so withdrawn secrets may work.");
+        let cause = format!("{region} has gone back to a {file} that it had replaced, so withdrawn access may work.");
         let step = format!(
             "If you went back on purpose, as by removing a principal, run `meridian region accept-files {region}`. If a \
              snapshot or an old copy has brought the file back, put the later one in place again, and {action} the node."

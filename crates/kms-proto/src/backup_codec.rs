@@ -4,7 +4,7 @@
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, control_codec, coverage_codec, regional_codec, state::v1 as pb};
-use kms_core::control::{ClusterKeys, ControlChange, KeySet, ShortKeyId};
+use kms_core::control::{ClusterKeys, ControlChange, KeySet, LossRecord, ShortKeyId};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::regional::{RegionalChange, Removal, Stamp};
 use kms_types::{ClusterId, RegionName, Timestamp};
@@ -17,6 +17,7 @@ const KEY: Format = Format("key in a backup");
 const SHARED: Format = Format("shared rows in a backup");
 const REMOVALS: Format = Format("tombstones in a backup");
 const COVERAGE: Format = Format("files that a backup covers");
+const LOSSES: Format = Format("loss record in a backup");
 const END: Format = Format("end of a backup");
 
 /// The bytes that a Region signs begin with this label. The SHA-256 of the file before its last record follows.
@@ -62,8 +63,9 @@ pub struct BackupHeader {
     /// The ID of the last generation that the node of this store has ended itself, by a fault or a clean stop. A node that
     /// still writes that generation has returned to a snapshot. Zero if there is none, and below format level 11.
     pub succeeds: u64,
-    /// When the Region had last withdrawn a secret from its files. `None` below format level 11.
-    pub secret_withdrawn_at: Option<Timestamp>,
+    /// When the series of single files began to which this one belongs. Each file of a series has the changes of the earlier
+    /// ones. `None` in a folder, and below format level 11.
+    pub series_since: Option<Timestamp>,
     /// How far the Region's changes were known to go, whether or not the store had them: IDs of generations, each with a batch.
     /// Empty outside a folder, and below format level 11.
     pub known_batches: Vec<(u64, u64)>,
@@ -88,6 +90,8 @@ pub enum BackupItem {
     Removals(Vec<(Removal, Stamp)>),
     /// A part of what this file covers; see [`coverage_codec`].
     Coverage(Vec<coverage_codec::Entry>),
+    /// The Region's part of the control state that shows returned access.
+    Losses(LossRecord),
     /// A key, or a part of one.
     Key(KeyBackup),
 }
@@ -131,7 +135,7 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         cluster_keys: header.cluster_keys.0.iter().map(|key| key.0).collect(),
         regions: header.regions.iter().map(ToString::to_string).collect(),
         succeeds: header.succeeds,
-        secret_withdrawn_at_ms: header.secret_withdrawn_at.map(Timestamp::millis),
+        series_since_ms: header.series_since.map(Timestamp::millis),
         known_batches: header
             .known_batches
             .iter()
@@ -168,7 +172,7 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         cluster_keys: ClusterKeys(m.cluster_keys.into_iter().map(ShortKeyId).collect()),
         regions: m.regions.iter().map(|region| HEADER.region(region)).collect::<Result<_, _>>()?,
         succeeds: m.succeeds,
-        secret_withdrawn_at: m.secret_withdrawn_at_ms.map(Timestamp::from_millis),
+        series_since: m.series_since_ms.map(Timestamp::from_millis),
         known_batches: m.known_batches.iter().map(|it| (it.generation, it.batch)).collect(),
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
@@ -276,6 +280,23 @@ pub fn decode_removals(bytes: &[u8]) -> Result<Vec<(Removal, Stamp)>, FormatErro
     Ok(removals)
 }
 
+/// Encodes a loss record.
+#[must_use]
+pub fn encode_loss_record(record: &LossRecord) -> Vec<u8> {
+    pb::BackupLossRecord { format: VERSION, record: Some(control_codec::loss_record(record)) }.encode_to_vec()
+}
+
+/// Decodes a loss record.
+///
+/// # Errors
+/// [`FormatError`] when [`encode_loss_record`] would not write these bytes.
+pub fn decode_loss_record(bytes: &[u8]) -> Result<LossRecord, FormatError> {
+    let m: pb::BackupLossRecord = LOSSES.message(bytes)?;
+    let record = control_codec::parse_loss_record(LOSSES, m.record.unwrap_or_default())?;
+    LOSSES.canonical(bytes, &encode_loss_record(&record))?;
+    Ok(record)
+}
+
 /// Encodes a record. It must not be empty.
 #[must_use]
 pub fn encode_item(item: &BackupItem) -> Vec<u8> {
@@ -287,6 +308,7 @@ pub fn encode_item(item: &BackupItem) -> Vec<u8> {
                 files.iter().map(|(name, bytes)| pb::backup_coverage::File { name: name.clone(), bytes: *bytes });
             pb::BackupCoverage { format: VERSION, files: files.collect() }.encode_to_vec()
         }
+        BackupItem::Losses(record) => encode_loss_record(record),
         BackupItem::Key(key) => encode_key(key),
     }
 }
@@ -301,6 +323,9 @@ pub fn decode_item(bytes: &[u8]) -> Result<BackupItem, FormatError> {
     }
     if pb::BackupRemovals::decode(bytes).is_ok_and(|message| !message.rows.is_empty()) {
         return decode_removals(bytes).map(BackupItem::Removals);
+    }
+    if pb::BackupLossRecord::decode(bytes).is_ok_and(|message| message.record.is_some()) {
+        return decode_loss_record(bytes).map(BackupItem::Losses);
     }
     let Some(m) = pb::BackupCoverage::decode(bytes).ok().filter(|message| !message.files.is_empty()) else {
         return decode_key(bytes).map(BackupItem::Key);

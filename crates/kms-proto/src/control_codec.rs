@@ -23,6 +23,7 @@ pub use boxes::{BOXES_PREFIX, are_boxes_of, joined_key_set, split_rows};
 pub use command::{decode_command, decode_committed, encode_command, encode_readable};
 pub use drill::{DRILL_LABEL, DRILLS, DrillStatement, decode_drill_statement, encode_drill_statement};
 pub use outcome::{decode_outcome, encode_outcome};
+pub(crate) use recovery::{loss_record, parse_loss_record};
 pub use residency::{ResidencyStatement, STATEMENT_LABEL, decode_statement, encode_statement};
 
 use crate::format::{Format, VERSION};

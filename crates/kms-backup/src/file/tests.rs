@@ -36,7 +36,7 @@ pub(crate) fn header(identity: &BackupIdentity) -> BackupHeader {
         cluster_keys: Default::default(),
         regions: Default::default(),
         succeeds: 0,
-        secret_withdrawn_at: None,
+        series_since: None,
         known_batches: Vec::new(),
     }
 }

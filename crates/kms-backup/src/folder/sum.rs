@@ -2,6 +2,7 @@
 
 use super::{Content, Opened};
 use crate::{Backup, FolderFile, ReadError, Signed};
+use kms_core::control::LossRecord;
 use kms_core::recovery::backup::{Coverage, KeyBackup, SharedBackup};
 use kms_core::recovery::legacy;
 use kms_core::recovery::restore::{FolderMerge, Replay, keep_latest};
@@ -25,6 +26,8 @@ pub(super) struct Sum {
     merge: FolderMerge,
     materials: BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
     coverage: Coverage,
+    /// See [`Backup::losses`].
+    losses: Vec<LossRecord>,
     shared: Vec<SharedBackup>,
     /// The shared state at the end of each of the latest generations, without repetitions.
     generation_ends: Vec<SharedBackup>,
@@ -53,6 +56,7 @@ impl Sum {
             materials,
             coverage,
             shared,
+            losses: Vec::new(),
             generation_ends: Vec::new(),
             open: None,
             shared_rows: None,
@@ -69,7 +73,7 @@ impl Sum {
     /// Adds the next file. `is_first` says that its store has lacked nothing that an earlier one has written.
     pub(super) fn add(
         &mut self,
-        Opened { file, mut signed, content, whole }: Opened,
+        Opened { file, signed, content, whole }: Opened,
         is_first: bool,
     ) -> Result<(), ReadError> {
         let (origin, is_stamped) = (signed.header.origin, signed.header.signing_key_id.is_some());
@@ -89,9 +93,6 @@ impl Sum {
             Content::Full(backup) => self.full(*backup, &mut rows)?,
             Content::Changes(records) => records.into_iter().for_each(|record| self.change(record, &mut rows)),
         }
-        // The later files of a store that has gone back do not know of the withdrawal.
-        signed.header.secret_withdrawn_at =
-            signed.header.secret_withdrawn_at.max(self.signed.header.secret_withdrawn_at);
         (self.signed, self.open) = (signed, Some((file, rows)));
         self.coverage.add(whole);
         Ok(())
@@ -111,6 +112,7 @@ impl Sum {
             shared,
             superseded,
             has_unusable_changes: self.has_unusable_changes,
+            losses: self.losses,
             materials,
             coverage,
         })
@@ -122,6 +124,9 @@ impl Sum {
         self.shared_rows = Some(shared.map(|row| (row.key, row.value)).collect());
         self.has_unusable_changes = false;
         self.materials.append(&mut backup.materials);
+        self.losses.retain(|earlier| !backup.losses.contains(earlier));
+        self.losses.splice(..0, backup.losses);
+
         let removals =
             backup.source.removals.into_iter().map(|(removal, stamp)| RegionalChange::PutRemoval(removal, stamp));
         let all = backup.source.keys.into_iter().flat_map(|key| self.rows_of(key)).chain(removals);

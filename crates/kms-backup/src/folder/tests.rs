@@ -85,11 +85,14 @@ impl Site {
     fn write_full(&self, (generation, number): (u32, u64), signer: Signer, keys: &[u8], covers: bool) {
         let (mut sealer, mut bytes, end) = self.begin(signer, keys.len());
         if covers {
-            let length = |file| std::fs::metadata(self.files.path(file)).unwrap().len();
-            let earlier = self.files.list().unwrap().into_iter().map(|file| (self.files.name(file), length(file)));
-            bytes.extend(
-                sealer.seal(&encode_item(&BackupItem::Coverage(earlier.collect())), [], &SystemEntropy).unwrap(),
-            );
+            let mut earlier = Coverage::default();
+            for file in self.files.list().unwrap() {
+                let receipt = Receipt::default().after(&std::fs::read(self.files.path(file)).unwrap());
+                earlier.files.push((self.files.name(file), receipt.length));
+                earlier.receipts.push((self.files.name(file), receipt));
+            }
+            let item = BackupItem::Coverage(kms_proto::coverage_codec::encode(&earlier));
+            bytes.extend(sealer.seal(&encode_item(&item), [], &SystemEntropy).unwrap());
         }
         for n in keys {
             bytes.extend(
@@ -291,5 +294,36 @@ fn changes_without_their_full_backup_need_everything_before_them() {
 
         site.write_full((3, 1), REGION, &[1], false);
         assert!(!site.read().lacks_known_changes(|_| true));
+    }
+}
+
+#[test]
+fn another_file_under_a_covered_name_is_read_although_it_is_not_longer() {
+    for covered in [&[2][..], &[2, 4]] {
+        let site = Site::new();
+        site.write_full((1, 1), REGION, &[], false);
+        site.write_changes(
+            (1, 1),
+            REGION,
+            &covered.iter().map(|n| FolderChange::Key(site.key(*n))).collect::<Vec<_>>(),
+        );
+        site.write_full((2, 1), REGION, covered, true);
+
+        site.write_changes((1, 1), REGION, &[FolderChange::Key(site.key(3))]);
+        assert!(site.keys()[0].contains(&3));
+    }
+}
+
+#[test]
+fn damage_of_a_covered_file_does_not_count() {
+    let site = Site::new();
+    site.write_full((1, 1), REGION, &[1], false);
+    site.write_changes((1, 1), REGION, &[FolderChange::Key(site.key(2))]);
+    site.write_full((2, 1), REGION, &[1, 2], true);
+
+    for kind in [Kind::Full, Kind::Changes] {
+        let path = site.files.path(file(1, 1, kind));
+        std::fs::write(&path, std::fs::read(&path).unwrap().split_last().unwrap().1).unwrap();
+        assert_eq!((site.keys(), site.read().damage), (vec![vec![1, 2]], vec![]));
     }
 }

@@ -25,7 +25,8 @@ pub struct FoundCluster {
 
 impl FoundCluster {
     /// Returns whether it has written a file.
-    pub(super) fn has(&self, signed: &Signed) -> bool {
+    #[must_use]
+    pub fn has(&self, signed: &Signed) -> bool {
         self.keys.0.contains(&ShortKeyId::of(&signed.end.signing_key_id))
     }
 

@@ -65,6 +65,8 @@ pub struct Findings {
     pub materials: u64,
     /// Users, roles, access keys and residency rules by their fate.
     shared: BTreeMap<ItemFate, Names>,
+    /// Whether another cluster's backup has a key, user or role of this one, as a rehearsal's does.
+    pub(super) has_own_items: bool,
     /// Keys for which the Region has steps to take, visible or not.
     pub(super) to_send: Names,
     /// Keys that an earlier source returns after a later one was skipped: that one has no material, or has their destruction.
@@ -73,6 +75,7 @@ pub struct Findings {
 
 impl Findings {
     pub(super) fn add(&mut self, answer: RestoreKeysResponse) {
+        self.has_own_items |= answer.has_own_items;
         answer.removed.into_iter().chain(answer.keys).for_each(|key| self.add_key(key));
         answer.shared.into_iter().for_each(|item| self.add_item(item));
     }

@@ -140,7 +140,13 @@ pub(super) async fn sources(
         let generations = if is_skipped { &mut facts.foreign } else { &mut facts.generations };
         generations.extend(files().map(|file| file.generation.to_string()));
         let is_current = files().any(is_present);
-        sources.extend((!is_skipped).then_some(Source { backup, is_foreign, is_current, is_folder: true }));
+        sources.extend((!is_skipped).then_some(Source {
+            backup,
+            is_foreign,
+            is_unrelated: false,
+            is_current,
+            is_folder: true,
+        }));
     }
     facts.of_second_writer = later_generations.iter().filter(|it| facts.generations.contains(*it)).cloned().collect();
     Ok((sources, facts))

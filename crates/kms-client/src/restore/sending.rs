@@ -7,7 +7,7 @@ use kms_core::control::identity::{IdentityChange, NameId};
 use kms_core::recovery::backup::{KeyBackup, SharedBackup};
 use kms_core::recovery::restore::{Answer, Batch, Preference, ReplicaName, SharedItem};
 use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
-use kms_proto::backup_codec::{encode_header, encode_key, encode_removals, encode_shared};
+use kms_proto::backup_codec::{encode_header, encode_key, encode_loss_record, encode_removals, encode_shared};
 use kms_proto::cluster::v1::{
     ClusterRestoreStep, DescribeSealingKeyRequest, ItemFate, KeyFate, LostImport, RestoreKeysRequest,
     RestoreKeysResponse, RestoredKey, SealedKey, SealedMaterial,
@@ -47,6 +47,13 @@ impl Sending<'_> {
         let mut shared = Vec::new();
         // The first call also has the Region check the signature of a backup without keys.
         self.ask(RestoreKeysRequest::default(), false).await?;
+        if self.agreed.is_some() {
+            for record in &backup.losses {
+                let loss_record = Some(encode_loss_record(record));
+                self.ask(RestoreKeysRequest { loss_record, ..Default::default() }, true).await?;
+            }
+        }
+
         let states =
             if self.source.is_foreign { backup.shared.iter().rev().collect() } else { backup.shared_history() };
         for state in states.into_iter().filter(|state| !keys_only && !state.is_empty()) {
@@ -173,6 +180,7 @@ impl Sending<'_> {
             signature: signed.end.signature.clone(),
             new_cluster: self.source.is_foreign,
             second_cluster: self.options.second_cluster,
+            is_unrelated: self.source.is_unrelated,
             keys_only: self.options.keys_only,
             is_current: self.source.is_current,
             is_folder: self.source.is_folder,

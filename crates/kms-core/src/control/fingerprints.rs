@@ -8,7 +8,7 @@ use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most fingerprints of one kind in a Region. The first one always stays, because it is that of `meridian init`.
-const HISTORY_MAX: usize = 16;
+pub(super) const HISTORY_MAX: usize = 16;
 /// Longest fingerprint, in bytes.
 pub(super) const FINGERPRINT_BYTES_MAX: usize = 128;
 
@@ -78,6 +78,21 @@ impl Fingerprints {
             }
         }
         after
+    }
+
+    /// Continues each history whose present file was replaced in the `later` ones.
+    pub(super) fn catch_up(&mut self, later: &Self) {
+        for (kind, history) in &later.0 {
+            let is_behind = match self.0.get(kind).and_then(|own| own.last()) {
+                Some(present) => later.has_gone_back_to(*kind, present),
+                None => true,
+            };
+            if is_behind {
+                for fingerprint in history {
+                    *self = self.after(&[(*kind, fingerprint.clone())].into());
+                }
+            }
+        }
     }
 }
 

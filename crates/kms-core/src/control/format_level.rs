@@ -126,24 +126,10 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
-            Self::Recovery(RecoveryBody::ReportSecrets(_) | RecoveryBody::AcceptSecrets) => FormatLevel::STABLE,
-            Self::DisableEverywhere(_)
-            | Self::Recovery(
-                RecoveryBody::ReturnDisableOrder(..) | RecoveryBody::ReportRestore(_) | RecoveryBody::ReportMirror(_),
-            ) => FormatLevel::APPLICATIONS,
+            Self::Recovery(body) => body.level(),
+            Self::DisableEverywhere(_) => FormatLevel::APPLICATIONS,
             Self::RestoreKeySet(body) if body.0.disable_order != DisableOrder::NONE => FormatLevel::APPLICATIONS,
-            Self::Recovery(RecoveryBody::RestoreMaterial(body))
-                if body.joins.as_ref().is_some_and(KeptProperties::has_disable_order) =>
-            {
-                FormatLevel::APPLICATIONS
-            }
             Self::RestoreKeySet(body) if body.0.primary_claim.is_some() => FormatLevel::EVIDENCE,
-            Self::Recovery(RecoveryBody::RestoreMaterial(body))
-                if body.joins.as_ref().is_some_and(KeptProperties::has_lineage) =>
-            {
-                FormatLevel::EVIDENCE
-            }
-            Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.needs_stamps() => FormatLevel::STAMPS,
             Self::Identity(
                 IdentityBody::Restore(
                     IdentityChange::PutProfile(_) | IdentityChange::PutRevision(_) | IdentityChange::PutSwitch(_),
@@ -153,8 +139,7 @@ impl ControlBody {
                     ..
                 },
             ) => FormatLevel::STAMPS,
-            Self::Identity(IdentityBody::Restore(_) | IdentityBody::Edit { .. })
-            | Self::Recovery(RecoveryBody::RestoreMaterial(_)) => FormatLevel::COPIES,
+            Self::Identity(IdentityBody::Restore(_) | IdentityBody::Edit { .. }) => FormatLevel::COPIES,
             Self::MovePrimaries(_) | Self::Operators(_) => FormatLevel::COPIES,
             // Always allowed: the proposer has asked every member.
             Self::RaiseFormat(_)
@@ -175,22 +160,40 @@ impl ControlBody {
             Self::CreateKeySet(CreateKeySet { initial, .. }) | Self::AddReplica(AddReplica { initial, .. }) => {
                 initial.level(FormatLevel::FIRST)
             }
-            Self::Recovery(RecoveryBody::KeepProperties { kept, .. }) => kept.level(FormatLevel::RECOVERY),
-            Self::Recovery(RecoveryBody::ReportDestructions(_)) => FormatLevel::STAMPS,
-            Self::Recovery(RecoveryBody::TrustKeys { signing_public_key, .. }) if !signing_public_key.is_empty() => {
-                FormatLevel::SIGNING_KEYS
-            }
-            Self::Recovery(RecoveryBody::ReportUnopened { checksum: Some(_), .. }) => FormatLevel::EVIDENCE,
-            Self::Recovery(RecoveryBody::ReportFingerprints(_)) => FormatLevel::STAMPS,
-            Self::Recovery(RecoveryBody::ReportPositions(_)) | Self::ReplicasReady(_) => FormatLevel::EVIDENCE,
-            Self::Recovery(RecoveryBody::WithdrawDestruction { .. }) => FormatLevel::COPIES,
-            Self::Recovery(RecoveryBody::KeepKeys { store_lost: true, .. }) => FormatLevel::SIGNING_KEYS,
-            Self::Recovery(_) | Self::DeclareAuditBreak(_) => FormatLevel::RECOVERY,
+            Self::ReplicasReady(_) => FormatLevel::EVIDENCE,
+            Self::DeclareAuditBreak(_) => FormatLevel::RECOVERY,
             Self::PutResidencyRules(body) => body.level(),
             Self::Membership(
                 MembershipBody::Replace { relies_on, .. } | MembershipBody::BeginRemoval { relies_on, .. },
             ) if !relies_on.is_empty() => FormatLevel::COPIES,
             Self::Membership(_) | Self::RestoreKeySet(_) | Self::ReportDestroyed(_) => FormatLevel::MEMBERS,
+        }
+    }
+}
+
+impl RecoveryBody {
+    fn level(&self) -> FormatLevel {
+        match self {
+            Self::ReportSecrets(_) | Self::AcceptSecrets | Self::ReportLosses(_) | Self::AcceptLostItems => {
+                FormatLevel::STABLE
+            }
+            Self::ReturnDisableOrder(..) | Self::ReportRestore(_) | Self::ReportMirror(_) => FormatLevel::APPLICATIONS,
+            Self::RestoreMaterial(body) if body.joins.as_ref().is_some_and(KeptProperties::has_disable_order) => {
+                FormatLevel::APPLICATIONS
+            }
+            Self::RestoreMaterial(body) if body.joins.as_ref().is_some_and(KeptProperties::has_lineage) => {
+                FormatLevel::EVIDENCE
+            }
+            Self::ReportUnopened { checksum: Some(_), .. } | Self::ReportPositions(_) => FormatLevel::EVIDENCE,
+            Self::RestoreMaterial(body) if body.needs_stamps() => FormatLevel::STAMPS,
+            Self::ReportDestructions(_) | Self::ReportFingerprints(_) => FormatLevel::STAMPS,
+            Self::RestoreMaterial(_) | Self::WithdrawDestruction { .. } => FormatLevel::COPIES,
+            Self::TrustKeys { signing_public_key, .. } if !signing_public_key.is_empty() => FormatLevel::SIGNING_KEYS,
+            Self::KeepKeys { store_lost: true, .. } => FormatLevel::SIGNING_KEYS,
+            Self::KeepProperties { kept, .. } => kept.level(FormatLevel::RECOVERY),
+            Self::KeepKeys { .. } | Self::TrustKeys { .. } | Self::ReportUnopened { .. } | Self::ResealMaterial(_) => {
+                FormatLevel::RECOVERY
+            }
         }
     }
 }

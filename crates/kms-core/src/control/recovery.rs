@@ -1,8 +1,8 @@
 //! Shared data from which a Region recovers its keys after losing its disk.
 
 use super::{
-    ClusterRestore, FileKind, Fingerprints, FormatLevel, InitialProperties, Positions, ReportPositions,
-    RestoreMaterial, SealedBox, Secrets, SecretsInUse,
+    ClusterRestore, FileKind, Fingerprints, FormatLevel, InitialProperties, LossRecord, LostItems, Positions,
+    ReportPositions, RestoreMaterial, SealedBox, Secrets, SecretsInUse,
 };
 use crate::disable::DisableOrder;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
@@ -33,6 +33,8 @@ pub struct RegionRecovery {
     pub is_mirrored: bool,
     /// The secrets in its files. Empty below [`FormatLevel::STABLE`].
     pub secrets: Secrets,
+    /// The lost changes that it has found. It stays on record when the Region leaves. Empty below [`FormatLevel::STABLE`].
+    pub lost_items: LostItems,
 }
 
 impl RegionRecovery {
@@ -41,7 +43,8 @@ impl RegionRecovery {
         Self {
             fingerprints: self.fingerprints.clone(),
             cluster_restore: self.cluster_restore.clone(),
-            secrets: Secrets { withdrawn_at: self.secrets.withdrawn_at, ..Secrets::default() },
+            secrets: Secrets { accepted_at: self.secrets.accepted_at, ..Secrets::default() },
+            lost_items: self.lost_items.clone(),
             ..Self::default()
         }
     }
@@ -265,6 +268,10 @@ pub enum RecoveryBody {
     ReportSecrets(SecretsInUse),
     /// An operator lets the proposing Region keep the secrets that others have withdrawn. Needs [`FormatLevel::STABLE`].
     AcceptSecrets,
+    /// Adds what the proposing Region has found in its backups or its former log. Needs [`FormatLevel::STABLE`].
+    ReportLosses(Box<LossRecord>),
+    /// An operator accepts the loss of the items that the proposing Region reports. Needs [`FormatLevel::STABLE`].
+    AcceptLostItems,
 }
 
 impl super::KeySet {

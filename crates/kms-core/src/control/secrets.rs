@@ -2,6 +2,7 @@
 //!
 //! [Fingerprints](super::Fingerprints) of whole files cannot show that, because a Region may have principals of its own.
 
+use super::losses::next_acceptance;
 use super::{ControlState, FileKind, RegionEntry};
 use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -12,7 +13,7 @@ pub const SECRETS_MAX: usize = 4_096;
 /// Most withdrawn secrets that stay on record for a Region that no longer uses them.
 const UNUSED_MAX: usize = 256;
 
-/// The beginning of a secret's hash. Its reader can test guesses, so it never leaves the control log.
+/// The beginning of a secret's hash. Its reader can test guesses, so only the control log and encrypted backups have it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SecretId(pub u64);
 
@@ -66,14 +67,20 @@ pub struct Secrets {
     pub in_use: SecretsInUse,
     /// Those that any Region has withdrawn, unless an operator has let this one keep them.
     pub withdrawn: BTreeSet<SecretId>,
-    /// When the Region itself has last withdrawn one.
-    pub withdrawn_at: Option<Timestamp>,
+    /// When an operator has last let the Region use a withdrawn secret or a former file.
+    pub accepted_at: Option<Timestamp>,
 }
 
 impl Secrets {
     /// Lets the Region keep the secrets that it uses.
-    pub(super) fn accept(&mut self) {
+    pub(super) fn accept(&mut self, at: Timestamp) {
         self.withdrawn.retain(|secret| self.in_use.file_with(*secret).is_none());
+        self.note_acceptance(at);
+    }
+
+    /// Keeps earlier backups from bringing a finding about the Region's files back.
+    pub(super) fn note_acceptance(&mut self, at: Timestamp) {
+        self.accepted_at = Some(next_acceptance(self.accepted_at, at));
     }
 
     /// Returns whether a report brings a withdrawn secret back.
@@ -82,7 +89,7 @@ impl Secrets {
     }
 
     /// Adds withdrawn secrets. Beyond the limit, earlier ones make room for them.
-    fn withdraw(&mut self, secrets: &BTreeSet<SecretId>) {
+    pub(super) fn withdraw(&mut self, secrets: &BTreeSet<SecretId>) {
         self.withdrawn.extend(secrets);
 
         let mut unused: Vec<SecretId> = self.unused().collect();
@@ -115,12 +122,7 @@ fn compare_files(entry: &mut RegionEntry, other: &RegionEntry) {
 
 impl ControlState {
     /// Returns the entries that change when a Region reports its secrets.
-    pub(super) fn after_secrets(
-        &self,
-        reporter: &RegionEntry,
-        report: &SecretsInUse,
-        at: Timestamp,
-    ) -> Vec<RegionEntry> {
+    pub(super) fn after_secrets(&self, reporter: &RegionEntry, report: &SecretsInUse) -> Vec<RegionEntry> {
         let before = &reporter.recovery.secrets;
         // An old file lacks the later secrets, and that is no reason for other Regions to give them up.
         let withdrawn = if before.is_undone_by(report) { BTreeSet::new() } else { before.in_use.withdrawn_by(report) };
@@ -128,9 +130,6 @@ impl ControlState {
 
         let mut own = reporter.clone();
         own.recovery.secrets.in_use.clone_from(report);
-        if !withdrawn.is_empty() {
-            own.recovery.secrets.withdrawn_at = Some(at);
-        }
         own.recovery.secrets.withdraw(&withdrawn);
 
         let mut changed = Vec::new();
@@ -156,11 +155,5 @@ impl ControlState {
     pub fn outdated_files(&self, region: &RegionName, in_use: &SecretsInUse) -> BTreeSet<FileKind> {
         let withdrawn = self.region(region).into_iter().flat_map(|entry| &entry.recovery.secrets.withdrawn);
         withdrawn.filter_map(|secret| in_use.file_with(*secret)).collect()
-    }
-
-    /// Returns when a Region has last withdrawn a secret from its files.
-    #[must_use]
-    pub fn secret_withdrawn_at(&self, region: &RegionName) -> Option<Timestamp> {
-        self.region(region)?.recovery.secrets.withdrawn_at
     }
 }

@@ -4,7 +4,7 @@ mod coverage;
 mod shared;
 mod voucher;
 
-pub use coverage::{Coverage, Reach};
+pub use coverage::{Coverage, Reach, Receipt};
 pub use shared::SharedBackup;
 pub use voucher::Vouchers;
 

@@ -83,6 +83,8 @@ pub enum Mark {
     MovedTags,
     /// The resource [waits for its source](KeyStamps::mark_awaited).
     Awaited,
+    /// The key is younger than its cluster, but [is not its own](crate::recovery::restore::OwnKeys).
+    Adopted,
 }
 
 /// The stamps of a key resource. The store has a row for them only if they differ from [`Self::since`] its creation.
@@ -140,6 +142,16 @@ impl KeyStamps {
     /// merge with a base drops the mark.
     pub fn mark_awaited(&mut self) {
         self.own.insert(Property::Mark(Mark::Awaited), Stamp::UNKNOWN.next_step());
+    }
+
+    /// Records that the key has come from another cluster's backup.
+    pub(crate) fn mark_adopted(&mut self) {
+        self.own.insert(Property::Mark(Mark::Adopted), self.base.next_step());
+    }
+
+    /// Returns whether the key [has that mark](Self::mark_adopted).
+    pub(crate) fn is_adopted(&self) -> bool {
+        self.own.contains_key(&Property::Mark(Mark::Adopted))
     }
 
     /// Returns whether the resource continues whichever replica its first source has.

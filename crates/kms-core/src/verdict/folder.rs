@@ -64,9 +64,8 @@ fn lost_changes(condition: &Condition) -> Option<Finding> {
         more => format!("; and {more} more"),
     };
 
-    let cause = format!(
-        "The backups of {region} have changes that the cluster has lost, so withdrawn access may work: {named}{more}."
-    );
+    let cause =
+        format!("{region} knows of changes that the cluster has lost, so withdrawn access may work: {named}{more}.");
     let step = format!("Repeat those changes. Then confirm that: meridian region stop-waiting {region}");
     Some(Finding::new(Finding::LOST_CHANGES, Impact::Unhealthy, cause, step))
 }

@@ -11,6 +11,7 @@ mod fingerprints;
 mod format_level;
 mod imports;
 mod journal;
+mod losses;
 mod managed;
 mod membership;
 mod names;

@@ -11,6 +11,7 @@ use crate::node::handles::Handles;
 use futures::FutureExt as _;
 use kms_audit::{Elements, Member};
 use kms_crypto::BackupRecipient;
+use kms_proto::backup_codec::decode_header;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::backup_server::Backup;
 use kms_proto::rpc::Messages;
@@ -63,11 +64,13 @@ impl Backup for BackupService {
                     hex::encode(fingerprint)
                 )));
             }
+            let previous = request.get_ref().previous_header.as_deref().map(decode_header).transpose();
+            let previous = previous.map_err(|error| Status::invalid_argument(error.to_string()))?;
             let permit = Arc::clone(&self.permit).try_acquire_owned();
             let permit = permit.map_err(|_taken| Status::resource_exhausted("another backup is being made"))?;
-            Ok((recipient, permit))
+            Ok((recipient, previous, permit))
         });
-        let (recipient, permit) = match begun {
+        let (recipient, previous, permit) = match begun {
             Ok(begun) => begun,
             Err(refused) => return recording.finish(Err(refused)).await,
         };
@@ -77,7 +80,7 @@ impl Backup for BackupService {
         while running.try_join_next().is_some() {}
         running.spawn(
             async move {
-                making::run(handles, recipient, recording, sender, shutdown).await;
+                making::run(handles, recipient, previous, recording, sender, shutdown).await;
                 drop(permit);
             }
             .boxed(),

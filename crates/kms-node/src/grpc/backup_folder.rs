@@ -17,6 +17,7 @@ use kms_store::StoreError;
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
@@ -42,7 +43,8 @@ impl BackupFolderService {
             return self.allow_founding(request.founders).map(|()| pb::ConfirmRestoreResponse {});
         }
         let merged = coverage_codec::decode(request.files.into_iter().map(|file| (file.name, file.bytes)));
-        if merged.files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
+        let mut names = merged.files.iter().map(|(name, _)| name).chain(merged.receipts.iter().map(|(name, _)| name));
+        if names.any(|name| name.len() > NAME_BYTES_MAX) {
             return Err(Status::invalid_argument("files: not the name of a file"));
         }
 
@@ -64,11 +66,21 @@ impl BackupFolderService {
         let answer = recording.await?;
 
         if request.ends_wait {
+            self.accept_lost_changes().await?;
             self.end_awaited_restore().await?;
         } else if let Some(folder) = &self.handles.backups.folder {
             folder.surveyed().await;
         }
         Ok(answer)
+    }
+
+    async fn accept_lost_changes(&self) -> Result<(), Status> {
+        let handles = Arc::clone(&self.handles);
+        let runtime = Handle::current();
+        let accepting = spawn_blocking(move || {
+            runtime.block_on(handles.backups.reached.lost.accept(&handles.control, handles.service.region()))
+        });
+        accepting.await.map_err(|error| Status::internal(error.to_string()))?.map_err(own_entry::unrecorded)
     }
 
     /// Gives up the Region's part of a lost cluster, if it still waits for that.
@@ -104,7 +116,9 @@ impl BackupFolderService {
         let part = is_awaited.then(|| "the Region's part of the lost cluster".to_owned());
         let mut all: Vec<String> =
             part.into_iter().chain(period).chain(files.map(|it| format!("generation {it}"))).collect();
-        all.extend(self.handles.backups.reached.lost.items());
+        all.extend(
+            self.handles.backups.reached.lost.items(&self.handles.control.state(), self.handles.service.region()),
+        );
         let unknown = || vec!["changes of which the cluster has no record".to_owned()];
         Elements::new().texts(Member::ACCEPTED_LOSSES, if all.is_empty() { unknown() } else { all })
     }
@@ -120,7 +134,6 @@ fn founder(founder: pb::Founder) -> Result<kms_control::Member, Status> {
 fn give_up(handles: &Handles) -> Result<(), StoreError> {
     let recorded = handles.control.state().positions(handles.service.region());
     handles.backups.reached.give_up(&recorded, handles.clock.now())?;
-    handles.backups.reached.lost.accept()?;
     handles.backups.folder.as_ref().map_or(Ok(()), |folder| folder.clear_suspicion())
 }
 

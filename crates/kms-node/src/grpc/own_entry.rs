@@ -10,6 +10,11 @@ pub(super) async fn report(handles: &Handles, report: RecoveryBody) -> Result<()
     match handles.control.propose(ControlBody::Recovery(report)).await.map(|committed| committed.outcome) {
         Ok(ControlOutcome::Done) => Ok(()),
         Ok(ControlOutcome::Refused(refusal)) => Err(Status::failed_precondition(refusal.to_string())),
-        Err(error) => Err(Status::unavailable(format!("the control log has not recorded the change: {error}"))),
+        Err(error) => Err(unrecorded(error)),
     }
+}
+
+/// Returns the answer for a report that has failed.
+pub(super) fn unrecorded(cause: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("the control log has not recorded the change: {cause}"))
 }

@@ -7,7 +7,6 @@ pub(crate) mod installation;
 mod ledger;
 mod lost_changes;
 pub(crate) mod positions;
-mod receipt;
 pub(crate) mod reporter;
 
 use backup_folder::BackupFolder;
@@ -40,7 +39,7 @@ impl Backups {
         }
         let recorded = published.read(|_, control| control.positions(published.region()));
         let _between_batches = self.reached.hold_batches();
-        Coverage { files: Vec::new(), positions: self.reached.in_each_generation(&recorded) }
+        Coverage::of_positions(self.reached.in_each_generation(&recorded))
     }
 
     /// Returns whether the Region is `incomplete`, so that a backup of it is partial. Call it before reading the state.

@@ -60,7 +60,7 @@ impl Handles {
             needs_directory: principals.file.load().all.is_empty() || self.process.config.lock().xks.is_some(),
             missing: self.missing_changes(),
             awaits_restore: state.awaits_restore(region),
-            lost_changes: self.backups.reached.lost.items(),
+            lost_changes: self.backups.reached.lost.items(&state, region),
             lacks_mirror: self.audit.mirror.is_overdue(),
             folder,
             has_former_root_key: self.member.fingerprints.has_former_root_key(),

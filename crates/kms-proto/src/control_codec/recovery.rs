@@ -5,9 +5,9 @@ use crate::format::{Format, parse_schedule, schedule};
 use crate::regional_codec::stamps;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{
-    ClusterKeys, ClusterRestore, FileKind, Fingerprints, KeptProperties, Position, Positions, RecoveryBody,
-    RegionRecovery, ReportPositions, ResealMaterial, RestoreMaterial, SecretId, Secrets, SecretsInUse, ShortKeyId,
-    UnconfirmedKeys,
+    ClusterKeys, ClusterRestore, FileKind, Fingerprints, KeptProperties, LossRecord, LostItems, Position, Positions,
+    RecoveryBody, RegionRecovery, ReportPositions, ResealMaterial, RestoreMaterial, SecretId, Secrets, SecretsInUse,
+    ShortKeyId, UnconfirmedKeys,
 };
 use kms_core::disable::DisableOrder;
 use kms_types::{KeyMaterialId, Timestamp};
@@ -80,6 +80,8 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
         RecoveryBody::ReportMirror(is_mirrored) => Body::ReportMirror(*is_mirrored),
         RecoveryBody::ReportSecrets(report) => Body::ReportSecrets(secrets_in_use(report)),
         RecoveryBody::AcceptSecrets => Body::AcceptSecrets(pb::AcceptSecrets {}),
+        RecoveryBody::ReportLosses(record) => Body::ReportLosses(loss_record(record)),
+        RecoveryBody::AcceptLostItems => Body::AcceptLostItems(pb::AcceptLostItems {}),
         RecoveryBody::KeepProperties { key_id, added_at, kept: properties } => {
             Body::KeepProperties(pb::KeepProperties {
                 key_id: key_id.to_string(),
@@ -148,6 +150,8 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
         Body::ReportMirror(is_mirrored) => RecoveryBody::ReportMirror(is_mirrored),
         Body::ReportSecrets(m) => RecoveryBody::ReportSecrets(parse_secrets_in_use(m)),
         Body::AcceptSecrets(_) => RecoveryBody::AcceptSecrets,
+        Body::ReportLosses(m) => RecoveryBody::ReportLosses(Box::new(parse_loss_record(format, m)?)),
+        Body::AcceptLostItems(_) => RecoveryBody::AcceptLostItems,
         Body::KeepProperties(m) => RecoveryBody::KeepProperties {
             key_id: format.key_id(&m.key_id)?,
             added_at: Timestamp::from_millis(m.added_at_ms),
@@ -174,6 +178,7 @@ pub(super) fn of_region(recovery: &RegionRecovery) -> Option<pb::RegionRecovery>
             .then(|| cluster_restore(&recovery.cluster_restore)),
         is_mirrored: recovery.is_mirrored,
         secrets: (recovery.secrets != Secrets::default()).then(|| secrets(&recovery.secrets)),
+        lost_items: (recovery.lost_items != LostItems::default()).then(|| lost_items(&recovery.lost_items)),
     };
     (*recovery != RegionRecovery::default()).then_some(message)
 }
@@ -197,14 +202,44 @@ pub(super) fn parse_of_region(
         cluster_restore: parse_cluster_restore(format, value.cluster_restore.unwrap_or_default())?,
         is_mirrored: value.is_mirrored,
         secrets: parse_secrets(value.secrets.unwrap_or_default()),
+        lost_items: parse_lost_items(value.lost_items.unwrap_or_default()),
     })
+}
+
+pub(crate) fn loss_record(record: &LossRecord) -> pb::LossRecord {
+    pb::LossRecord {
+        lost_items: Some(lost_items(&record.lost_items)),
+        files: fingerprints(&record.files),
+        withdrawn_secrets: record.withdrawn_secrets.iter().map(|secret| secret.0).collect(),
+        files_accepted_at_ms: record.files_accepted_at.map(Timestamp::millis),
+    }
+}
+
+pub(crate) fn parse_loss_record(format: Format, m: pb::LossRecord) -> Result<LossRecord, FormatError> {
+    Ok(LossRecord {
+        lost_items: parse_lost_items(m.lost_items.unwrap_or_default()),
+        files: parse_fingerprints(format, m.files)?,
+        withdrawn_secrets: m.withdrawn_secrets.into_iter().map(SecretId).collect(),
+        files_accepted_at: m.files_accepted_at_ms.map(Timestamp::from_millis),
+    })
+}
+
+fn lost_items(lost: &LostItems) -> pb::LostItems {
+    pb::LostItems {
+        names: lost.names.iter().cloned().collect(),
+        accepted_at_ms: lost.accepted_at.map(Timestamp::millis),
+    }
+}
+
+fn parse_lost_items(m: pb::LostItems) -> LostItems {
+    LostItems { names: m.names.into_iter().collect(), accepted_at: m.accepted_at_ms.map(Timestamp::from_millis) }
 }
 
 fn secrets(secrets: &Secrets) -> pb::RegionSecrets {
     pb::RegionSecrets {
         in_use: Some(secrets_in_use(&secrets.in_use)),
         withdrawn: secrets.withdrawn.iter().map(|secret| secret.0).collect(),
-        withdrawn_at_ms: secrets.withdrawn_at.map(Timestamp::millis),
+        accepted_at_ms: secrets.accepted_at.map(Timestamp::millis),
     }
 }
 
@@ -212,7 +247,7 @@ fn parse_secrets(m: pb::RegionSecrets) -> Secrets {
     Secrets {
         in_use: parse_secrets_in_use(m.in_use.unwrap_or_default()),
         withdrawn: m.withdrawn.into_iter().map(SecretId).collect(),
-        withdrawn_at: m.withdrawn_at_ms.map(Timestamp::from_millis),
+        accepted_at: m.accepted_at_ms.map(Timestamp::from_millis),
     }
 }
 

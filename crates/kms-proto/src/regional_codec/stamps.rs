@@ -17,6 +17,7 @@ const ACCOUNT_BYTES: usize = 12;
 /// Marks are stored as tombstones of tags that no caller can set, so that every version since 0.3 reads and merges them.
 const MOVED_TAGS: &str = "";
 const AWAITED: &str = "aws:awaited";
+const ADOPTED: &str = "aws:adopted";
 /// [`Property::AnyImport`] is stored as an import of this ID. No material has it, because IDs are hashes.
 const ANY_VERSION: [u8; 32] = [0; 32];
 
@@ -25,6 +26,7 @@ fn property_message(property: &Property) -> Option<own::Property> {
         Property::Tag(name) => own::Property::Tag(name.clone()),
         Property::Mark(Mark::MovedTags) => own::Property::Tag(MOVED_TAGS.to_owned()),
         Property::Mark(Mark::Awaited) => own::Property::Tag(AWAITED.to_owned()),
+        Property::Mark(Mark::Adopted) => own::Property::Tag(ADOPTED.to_owned()),
         Property::AnyImport => own::Property::ImportedMaterialId(ANY_VERSION.to_vec()),
         Property::Import(id) => own::Property::ImportedMaterialId(id.as_bytes().to_vec()),
         single => own::Property::Single((1..).zip(&SINGLE).find(|(_, known)| *known == single)?.0),
@@ -36,6 +38,7 @@ fn parse_property(m: own::Property) -> Result<Property, FormatError> {
         own::Property::Single(code) => F.required((1..).zip(SINGLE).find(|(known, _)| *known == code), "property")?.1,
         own::Property::Tag(name) if name == MOVED_TAGS => Property::Mark(Mark::MovedTags),
         own::Property::Tag(name) if name == AWAITED => Property::Mark(Mark::Awaited),
+        own::Property::Tag(name) if name == ADOPTED => Property::Mark(Mark::Adopted),
         own::Property::Tag(name) => Property::Tag(name),
         own::Property::ImportedMaterialId(id) if id == ANY_VERSION => Property::AnyImport,
         own::Property::ImportedMaterialId(id) => Property::Import(F.material_id(&id)?),

@@ -51,7 +51,7 @@ fn header() -> BackupHeader {
         cluster_keys: Default::default(),
         regions: Default::default(),
         succeeds: 0,
-        secret_withdrawn_at: None,
+        series_since: None,
         known_batches: Vec::new(),
     }
 }
@@ -61,7 +61,7 @@ fn stamped_header() -> BackupHeader {
 }
 
 /// Returns the records that only files with stamps have, each with the name of its stored sample.
-fn stamped_items() -> [(&'static str, BackupItem); 4] {
+fn stamped_items() -> [(&'static str, BackupItem); 5] {
     let RegionalChange::PutStamps(_, stamps) = regional("stamps") else { unreachable!("a sample of another kind") };
     let removals = ["tombstones-dropped", "tombstone-of-grant", "tombstone-of-alias", "tombstone-of-key"].map(|name| {
         let RegionalChange::PutRemoval(removal, stamp) = regional(name) else {
@@ -76,6 +76,7 @@ fn stamped_items() -> [(&'static str, BackupItem); 4] {
         ("vouched-key-v1.hex", BackupItem::Key(KeyBackup { vouchers, ..key() })),
         ("tombstones-v1.hex", BackupItem::Removals(removals.into())),
         ("coverage-v1.hex", BackupItem::Coverage(vec![(covered, 4_096)])),
+        ("loss-record-v1.hex", BackupItem::Losses(crate::state_formats::recovery::loss_record())),
     ]
 }
 
@@ -253,9 +254,9 @@ proptest! {
 
 #[test]
 fn the_members_of_format_level_11_follow_the_earlier_ones_in_a_header() {
-    let secret_withdrawn_at = Some(Timestamp::from_millis(2));
-    let header = BackupHeader { succeeds: 1, secret_withdrawn_at, known_batches: vec![(3, 4)], ..stamped_header() };
-    let added = hex::decode("b1040100000000000000b80402c2040b0903000000000000001004").unwrap();
+    let series_since = Some(Timestamp::from_millis(2));
+    let header = BackupHeader { succeeds: 1, series_since, known_batches: vec![(3, 4)], ..stamped_header() };
+    let added = hex::decode("b1040100000000000000c2040b0903000000000000001004c80402").unwrap();
 
     let bytes = [encode_header(&stamped_header()), added].concat();
     assert_eq!(encode_header(&header), bytes);

@@ -9,7 +9,7 @@ mod identity;
 mod membership;
 mod operations;
 mod readable;
-mod recovery;
+pub(crate) mod recovery;
 mod restore;
 mod samples;
 mod stamps;

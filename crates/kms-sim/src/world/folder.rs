@@ -113,7 +113,7 @@ impl Folder {
         self.missed.take_if(|missed| *missed == id);
     }
 
-    /// Shows a node from a snapshot the files as they are now. Its open file fails if the folder has gone on.
+    /// Shows a node from a snapshot the files as they are now. Its open file fails if the folder has later changes.
     pub(super) fn take_files_of(&mut self, later: Self) {
         let end = |folder: &Self| folder.files.last().map(|file| (file.id, file.length));
         self.is_open &= end(self) == end(&later);

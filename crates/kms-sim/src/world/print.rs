@@ -322,6 +322,8 @@ impl<'a> Print<'a> {
             | RecoveryBody::ReportRestore(_)
             | RecoveryBody::ReportSecrets(_)
             | RecoveryBody::AcceptSecrets
+            | RecoveryBody::ReportLosses(_)
+            | RecoveryBody::AcceptLostItems
             | RecoveryBody::ReportMirror(_) => {
                 unreachable!("an exploration has no files")
             }

@@ -14,6 +14,7 @@ use kms_client::{Client, ClientError};
 use kms_crypto::BackupRecipient;
 use kms_files::files::NewFile;
 use kms_node::config::read_recipient;
+use kms_proto::backup_codec::{BackupHeader, encode_header};
 use kms_proto::cluster::v1::{BackUpRegionRequest, BackupPart, ConfirmBackupRequest};
 use kms_types::RegionName;
 use serde_json::json;
@@ -50,7 +51,8 @@ pub(crate) struct BackupArgs {
     /// File with the recipient's public key.
     #[arg(long, value_name = "FILE", required = true)]
     recipient: Option<PathBuf>,
-    /// Keep this many of the Region's newest backups in the directory, and delete older ones.
+    /// Keep this many of the Region's newest backups in the directory, and delete older ones. The last one from before a
+    /// lost disk or a snapshot stays too.
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
     #[command(flatten)]
@@ -84,7 +86,10 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
         return Err(Failure::usage("--keep needs an existing directory in --to").into());
     }
     let path = if into_directory { to.join(directory::new_name(&region)) } else { to.clone() };
-    let made = super::runtime()?.block_on(back_up(&client, &region, &recipient, &path))?;
+    // A directory may accept files although it cannot be listed. The new file then begins a series.
+    let previous = if into_directory { directory::newest(&to, &region).unwrap_or_default() } else { None };
+
+    let made = super::runtime()?.block_on(back_up(&client, &region, &recipient, previous.as_ref(), &path))?;
     let deleted = match args.keep {
         Some(keep) => directory::delete_older(&to, &region, keep.into())
             .with_context(|| format!("older backups in {} cannot be deleted", to.display()))?,
@@ -105,12 +110,14 @@ async fn back_up(
     client: &Client,
     region: &RegionName,
     recipient: &BackupRecipient,
+    previous: Option<&BackupHeader>,
     path: &Path,
 ) -> anyhow::Result<Made> {
     let unwritable = || format!("cannot write {}", path.display());
     let mut file = NewFile::create(path).with_context(unwritable)?;
     let mut service = client.backup(region)?;
-    let request = BackUpRegionRequest { recipient: recipient.as_bytes().to_vec() };
+    let request =
+        BackUpRegionRequest { recipient: recipient.as_bytes().to_vec(), previous_header: previous.map(encode_header) };
     let mut parts = client.ask(region, service.back_up_region(request)).await?;
     let (mut bytes, mut shown) = (0_u64, Instant::now());
     // Each part has a deadline, not the whole: a backup of many keys takes minutes over a slow link.
@@ -135,7 +142,18 @@ async fn back_up(
     let confirmed = client.change(region, service.confirm_backup(confirmation)).await;
     confirmed.with_context(|| format!("{} is complete, but the Region did not record it", path.display()))?;
 
-    let is_partial = read_header(path, Kind::Full).with_context(|| path.display().to_string())?.is_partial;
+    let BackupHeader { is_partial, series_since, .. } =
+        read_header(path, Kind::Full).with_context(|| path.display().to_string())?;
+    if let Some(previous) = previous
+        && previous.series_since.is_some()
+        && previous.series_since != series_since
+    {
+        output::note(format_args!(
+            "{region} has no record of its backup of {}, as after a lost disk or a snapshot. That file may have keys and \
+             revocations that the Region lacks, so --keep never deletes it.",
+            time(previous.origin.taken_at.millis())
+        ));
+    }
     Ok(Made { keys: last.keys, bytes, taken_at_ms: last.taken_at_ms, is_partial })
 }
 

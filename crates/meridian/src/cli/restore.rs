@@ -121,7 +121,8 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
         return if args.file.is_dir() {
             verify_folder(&args, &identity)
         } else {
-            verify::print(&read_file(&args.file, &identity)?, args.output)
+            let backup = read_file(&args.file, &identity)?;
+            verify::print(&backup, backup.signed.header.is_partial, args.output)
         };
     };
     let file = (!args.file.is_dir()).then(|| read_file(&args.file, &identity)).transpose()?;
@@ -239,7 +240,11 @@ fn verify_folder(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Resul
             show::file_lines(&generations, written_at, &folder.torn)
                 .for_each(|line| output::note(format_args!("{line}.")));
             // The others are from an earlier format level, signing key or cluster.
-            folder.backups.last().map(|backup| verify::print(backup, args.output)).transpose()?;
+            if let Some(backup) = folder.backups.last() {
+                let clusters = restore::clusters_in(&folder, |_| true);
+                let is_partial = clusters.iter().any(|cluster| cluster.has(&backup.signed) && cluster.is_partial);
+                verify::print(backup, is_partial, args.output)?;
+            }
         }
         damage.extend(folder.damage);
         locked.extend(folder.locked.into_iter().map(|(_, why)| why));

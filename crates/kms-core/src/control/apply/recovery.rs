@@ -4,9 +4,9 @@ use super::{Step, put, signing_keys};
 use crate::control::fingerprints::FINGERPRINT_BYTES_MAX;
 use crate::control::positions::POSITIONS_MAX;
 use crate::control::{
-    ClusterRestore, ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, RecoveryBody,
-    Refusal, RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, SECRETS_MAX, SecretsInUse,
-    UnconfirmedKeys,
+    ClusterRestore, ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, LossRecord,
+    RecoveryBody, Refusal, RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, SECRETS_MAX,
+    SecretsInUse, UnconfirmedKeys,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,13 +37,15 @@ impl ControlState {
             }
             RecoveryBody::ResealMaterial(body) => self.reseal_material(region, body),
             RecoveryBody::RestoreMaterial(body) => self.restore_material(region, at, body),
-            RecoveryBody::ReportFingerprints(report) => self.report_fingerprints(region, report),
+            RecoveryBody::ReportFingerprints(report) => self.report_fingerprints(region, at, report),
             RecoveryBody::ReturnDisableOrder(key_id, order) => self.return_disable_order(region, key_id, *order),
             RecoveryBody::ReportPositions(report) => self.report_positions(region, report),
             RecoveryBody::ReportRestore(report) => self.report_restore(region, report),
             RecoveryBody::ReportMirror(is_mirrored) => self.report_mirror(region, *is_mirrored),
-            RecoveryBody::ReportSecrets(report) => self.report_secrets(region, at, report),
-            RecoveryBody::AcceptSecrets => self.accept_secrets(region),
+            RecoveryBody::ReportSecrets(report) => self.report_secrets(region, report),
+            RecoveryBody::AcceptSecrets => self.accept_secrets(region, at),
+            RecoveryBody::ReportLosses(record) => self.report_losses(region, record),
+            RecoveryBody::AcceptLostItems => put_lines(self.after_acceptance(&self.full_line(region)?.region, at)),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.keep_properties(region, key_id, *added_at, kept)
             }
@@ -92,28 +94,42 @@ impl ControlState {
         put_line(old, entry)
     }
 
-    fn report_fingerprints(&self, region: &RegionName, report: &BTreeMap<FileKind, String>) -> Step {
+    fn report_fingerprints(&self, region: &RegionName, at: Timestamp, report: &BTreeMap<FileKind, String>) -> Step {
         if report.values().any(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
             return Err(Refusal::Malformed);
         }
         let old = self.line(region)?;
         let mut entry = old.clone();
         entry.recovery.fingerprints = old.recovery.fingerprints.after(report);
+
+        // A Region reports a former file only if an operator has chosen it.
+        let goes_back = report
+            .iter()
+            .any(|(kind, file)| *kind != FileKind::RootKey && old.recovery.fingerprints.has_withdrawn(*kind, file));
+        if goes_back && self.format_level >= FormatLevel::STABLE {
+            entry.recovery.secrets.note_acceptance(at);
+        }
         put_line(old, entry)
     }
 
-    fn report_secrets(&self, region: &RegionName, at: Timestamp, report: &SecretsInUse) -> Step {
+    fn report_secrets(&self, region: &RegionName, report: &SecretsInUse) -> Step {
         if report.principals.len() > SECRETS_MAX {
             return Err(Refusal::Malformed);
         }
-        let changed = self.after_secrets(self.full_line(region)?, report, at);
-        Ok((changed.into_iter().map(Arc::new).map(ControlChange::PutRegion).collect(), Vec::new()))
+        put_lines(self.after_secrets(self.full_line(region)?, report))
     }
 
-    fn accept_secrets(&self, region: &RegionName) -> Step {
+    fn report_losses(&self, region: &RegionName, record: &LossRecord) -> Step {
+        if !record.is_valid() {
+            return Err(Refusal::Malformed);
+        }
+        put_lines(self.after_losses(self.full_line(region)?, record))
+    }
+
+    fn accept_secrets(&self, region: &RegionName, at: Timestamp) -> Step {
         let old = self.full_line(region)?;
         let mut entry = old.clone();
-        entry.recovery.secrets.accept();
+        entry.recovery.secrets.accept(at);
         put_line(old, entry)
     }
 
@@ -244,4 +260,8 @@ impl ControlState {
 fn put_line(old: &RegionEntry, entry: RegionEntry) -> Step {
     let changes = if entry == *old { Vec::new() } else { vec![ControlChange::PutRegion(Arc::new(entry))] };
     Ok((changes, Vec::new()))
+}
+
+fn put_lines(entries: Vec<RegionEntry>) -> Step {
+    Ok((entries.into_iter().map(Arc::new).map(ControlChange::PutRegion).collect(), Vec::new()))
 }

@@ -137,6 +137,18 @@ impl SharedBackup {
             && other.operators.iter().all(|list| operators.missing_of(list).next().is_none())
     }
 
+    /// Returns whether one of these users and roles, also a deleted one, exists in a directory.
+    #[must_use]
+    pub fn shares_principal_with(&self, other: &IdentityState) -> bool {
+        let users = self.directory.principals().map(|user| user.user_id());
+        let roles = self.directory.roles().map(|role| role.unique_id.as_str());
+        let deleted = self.directory.former_principals().map(|former| former.unique_id.as_str());
+
+        // The unique ID of a renamed user is longer than its user ID.
+        let is_user = |id: &str| other.principals().any(|user| user.unique_id == id);
+        users.chain(roles).chain(deleted).any(|id| other.named_by(id).is_some() || is_user(id))
+    }
+
     fn closed_switches(&self) -> impl Iterator<Item = &Switch> {
         self.directory.switches().filter(|switch| switch.position != Position::On)
     }

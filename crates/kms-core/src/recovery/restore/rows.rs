@@ -1,5 +1,6 @@
 //! What a restore changes in the Region's own rows: it offers the source's cells to the merge, and reports the difference.
 
+use super::own_keys::needs_adoption;
 use super::step::Draft;
 use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Step};
 use crate::control::FormatLevel;
@@ -49,6 +50,10 @@ impl Restorer {
         // Earlier versions refuse a store with a lineage. Only here and for a renewed replica does one begin.
         let is_recorded = key_id.is_multi_region() && present.control.format_level() >= FormatLevel::EVIDENCE;
         stamps.lineage = Replica::of(&key.record, &stamps).continued_at(present.now).filter(|_| is_recorded);
+        if self.terms.new_cluster && needs_adoption(key, present.control) {
+            stamps.mark_adopted();
+        }
+
         let mut record = KeyRecord::clone(&key.record);
         let stored = present.regional.key(&key_id);
         record.policy_names = match stored.filter(|stored| self.terms.new_cluster && stored.policy == record.policy) {

@@ -3,7 +3,7 @@
 use super::*;
 use kms_core::control::{FileKind, FormatLevel, RecoveryBody, SECRETS_MAX, SecretId, SecretsInUse};
 
-fn report(fingerprint: &str) -> ControlBody {
+pub(super) fn report(fingerprint: &str) -> ControlBody {
     ControlBody::Recovery(RecoveryBody::ReportFingerprints([(FileKind::Principals, fingerprint.to_owned())].into()))
 }
 
@@ -54,17 +54,17 @@ fn a_regions_own_history_shows_that_it_has_gone_back_to_a_former_file() {
     assert!(!has_gone_back(&log, a(), "second"), "a file that was only away may return");
 }
 
-fn secrets(principals: &[u64], recipient: Option<u64>) -> ControlBody {
+pub(super) fn secrets(principals: &[u64], recipient: Option<u64>) -> ControlBody {
     let principals = principals.iter().copied().map(SecretId).collect();
     ControlBody::Recovery(RecoveryBody::ReportSecrets(SecretsInUse { principals, recipient: recipient.map(SecretId) }))
 }
 
-fn outdated(log: &Log, region: &kms_types::RegionName) -> Vec<FileKind> {
+pub(super) fn outdated(log: &Log, region: &kms_types::RegionName) -> Vec<FileKind> {
     let in_use = &log.state.region(region).unwrap().recovery.secrets.in_use;
     log.state.outdated_files(region, in_use).into_iter().collect()
 }
 
-fn with_equal_secrets() -> Log {
+pub(super) fn with_equal_secrets() -> Log {
     let mut log = Log::with_key(false);
     log.does(&a(), secrets(&[1, 2], Some(8)));
     log.does(&b(), secrets(&[1, 2], Some(8)));
@@ -75,7 +75,6 @@ fn with_equal_secrets() -> Log {
 fn a_region_misses_only_secrets_that_it_shares_with_one_that_withdraws_them() {
     let mut log = with_equal_secrets();
     log.does(&a(), secrets(&[1, 2, 3], Some(8)));
-    assert_eq!(log.state.secret_withdrawn_at(&a()), None);
     log.does(&a(), secrets(&[1, 2], None));
     log.does(&a(), secrets(&[1, 2], Some(8)));
     assert_eq!(
@@ -89,7 +88,6 @@ fn a_region_misses_only_secrets_that_it_shares_with_one_that_withdraws_them() {
     log.does(&b(), secrets(&[4, 2], Some(8)));
     assert_eq!(outdated(&log, &b()), [FileKind::Recipient]);
     assert_eq!(outdated(&log, &a()), []);
-    assert!(log.state.secret_withdrawn_at(&b()).is_some());
 }
 
 #[test]

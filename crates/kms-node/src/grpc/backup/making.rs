@@ -6,7 +6,9 @@ use crate::node::backups::backup_file::{BackupError, Snapshot};
 use crate::node::backups::history::SentBackup;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
+use kms_core::control::FormatLevel;
 use kms_crypto::BackupRecipient;
+use kms_proto::backup_codec::BackupHeader;
 use kms_proto::cluster::v1 as pb;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,7 @@ type Parts = Sender<Result<pb::BackupPart, Status>>;
 pub(super) async fn run(
     handles: Arc<Handles>,
     recipient: BackupRecipient,
+    previous: Option<BackupHeader>,
     mut recording: Recording,
     parts: Parts,
     shutdown: CancellationToken,
@@ -37,7 +40,7 @@ pub(super) async fn run(
     let making = spawn_blocking(move || {
         runtime.block_on(async {
             let mut file = File { handles: &node, parts: &sender, shutdown, data: Vec::new(), keys: 0, total: 0 };
-            file.write(&recipient).await
+            file.write(&recipient, previous.as_ref()).await
         })
     });
     let outcome = making.await.unwrap_or_else(|error| Err(Status::internal(format!("the backup ended: {error}"))));
@@ -68,7 +71,11 @@ struct File<'a> {
 
 impl File<'_> {
     /// Sends everything but the last part, and returns that.
-    async fn write(&mut self, recipient: &BackupRecipient) -> Result<(SentBackup, pb::BackupPart), Status> {
+    async fn write(
+        &mut self,
+        recipient: &BackupRecipient,
+        previous: Option<&BackupHeader>,
+    ) -> Result<(SentBackup, pb::BackupPart), Status> {
         let source = &self.handles.backup_source();
         let coverage = self.handles.backups.coverage_of_file(self.handles.service.published());
         // An empty store or a copy cannot know what it lacks until a leader has filled it.
@@ -78,6 +85,11 @@ impl File<'_> {
         snapshot.header.is_partial = is_partial;
 
         let taken_at = snapshot.header.origin.taken_at;
+        if source.control.state().format_level() >= FormatLevel::STABLE {
+            snapshot.header.series_since =
+                Some(source.history.add_file(taken_at, previous).map_err(BackupError::from)?);
+        }
+
         self.total = u64::try_from(snapshot.keys.len()).unwrap_or(u64::MAX);
         let sink = async |bytes: &[u8], keys| {
             if self.shutdown.is_cancelled() {

@@ -1,10 +1,11 @@
 //! Converts the content of a restore's requests and responses.
 
 use crate::grpc::status::check_count;
+use kms_core::control::LossRecord;
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate};
 use kms_core::regional::{Removal, Stamp};
-use kms_proto::backup_codec::{decode_key, decode_removals, decode_shared};
+use kms_proto::backup_codec::{decode_key, decode_loss_record, decode_removals, decode_shared};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{Materials, OfferedKey, RestoredItem};
 use kms_types::{GrantId, KeyMaterialId};
@@ -20,6 +21,7 @@ pub(super) struct Content {
     pub(super) keys: Vec<OfferedKey<'static>>,
     pub(super) removals: Vec<(Removal, Stamp)>,
     pub(super) shared: Vec<SharedBackup>,
+    pub(super) losses: Option<LossRecord>,
 }
 
 impl Content {
@@ -35,7 +37,8 @@ impl Content {
         let removals =
             request.removals.as_deref().map(decode_removals).transpose().map_err(invalid)?.unwrap_or_default();
         check_count("tombstones", removals.len(), PARTS_MAX)?;
-        Ok(Self { keys, removals, shared: shared.map_err(invalid)? })
+        let losses = request.loss_record.as_deref().map(decode_loss_record).transpose().map_err(invalid)?;
+        Ok(Self { keys, removals, losses, shared: shared.map_err(invalid)? })
     }
 }
 
@@ -73,6 +76,7 @@ pub(super) fn response(
         compares_material: true,
         merges: true,
         compares_replicas: true,
+        has_own_items: false,
     }
 }
 

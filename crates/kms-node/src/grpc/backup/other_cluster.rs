@@ -5,6 +5,7 @@ use crate::grpc::own_entry;
 use crate::node::handles::Handles;
 use kms_core::control::{ClusterKeys, ClusterRestore, FormatLevel, RecoveryBody};
 use kms_core::recovery::restore::{KeyReport, Obstacle, OwnKeys};
+use kms_core::regional::Removal;
 use kms_proto::backup_codec::BackupHeader;
 use kms_proto::cluster::v1 as pb;
 use kms_types::{KeyId, RegionName};
@@ -22,8 +23,8 @@ pub(super) struct Withheld {
     keys: Vec<(usize, KeyId)>,
     /// The aliases that other keys would take from them.
     aliases: BTreeMap<String, Vec<String>>,
-    /// See [`OwnKeys::needs_adoption`].
-    pub(super) to_adopt: Vec<KeyId>,
+    /// Whether the request has a key, user or role of this cluster, or the deletion of one.
+    has_own_items: bool,
 }
 
 impl Withheld {
@@ -34,19 +35,24 @@ impl Withheld {
             return withheld;
         }
 
-        let is_adopted = &|key_id: &KeyId| handles.backups.reached.ledger.is_adopted(key_id);
         handles.service.published().read(|regional, control| {
-            let own = OwnKeys { regional, control, is_adopted };
+            let own = OwnKeys { regional, control };
+            if request.second_cluster {
+                withheld.has_own_items =
+                    content.shared.iter().any(|part| part.shares_principal_with(control.identities()))
+                        || content
+                            .removals
+                            .iter()
+                            .any(|(removal, _)| matches!(removal, Removal::Key(key_id) if own.has(key_id)));
+            }
             content.removals.retain(|(removal, _)| !own.is_hit_by(removal));
 
             for (place, mut offered) in std::mem::take(&mut content.keys).into_iter().enumerate() {
                 let key_id = offered.key.record.key_id;
                 if own.has(&key_id) {
                     withheld.keys.push((place, key_id));
+                    withheld.has_own_items = true;
                     continue;
-                }
-                if own.needs_adoption(&offered.key) {
-                    withheld.to_adopt.push(key_id);
                 }
                 for taken in offered.key.aliases.extract_if(.., |alias| own.has_alias(&alias.account, &alias.name)) {
                     withheld.aliases.entry(key_id.to_string()).or_default().push(taken.name.to_string());
@@ -70,6 +76,7 @@ impl Withheld {
 
     /// Adds the withheld parts to the answer.
     pub(super) fn report(mut self, mut response: pb::RestoreKeysResponse) -> pb::RestoreKeysResponse {
+        response.has_own_items = self.has_own_items;
         for key in &mut response.keys {
             key.aliases_left_out.extend(self.aliases.remove(&key.key_id).unwrap_or_default());
         }
@@ -99,7 +106,8 @@ pub(super) fn check_history(
                 "this cluster has keys of its own, and is older than the store that has made this backup. {WRONG_CLUSTER}"
             )));
         }
-        return Ok(request.second_cluster);
+        // A spare cluster may have been tried out before the loss. It shares nothing with the lost one, unlike a rehearsal.
+        return Ok(request.second_cluster && !request.is_unrelated);
     }
 
     let names_all_keys = !header.cluster_keys.0.is_empty();
@@ -125,7 +133,7 @@ pub(super) async fn record_step(
 ) -> Result<(), Status> {
     let Some(step) = &request.cluster_restore else { return Ok(()) };
     let state = handles.control.state();
-    // No Region of a cluster that was never lost waits for a backup.
+    // A rehearsal's backup must not make production wait for the others.
     let is_addition = is_second_cluster && state.has_only_own_history();
     if !request.new_cluster || is_addition || state.format_level() < FormatLevel::APPLICATIONS {
         return Ok(());

@@ -2,12 +2,13 @@
 
 use super::messages::{self, Content};
 use super::other_cluster::{Withheld, check_history, record_step};
-use crate::grpc::status;
+use crate::grpc::{own_entry, status};
 use crate::node::backups::installation::{authorities, is_of_installation};
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use crate::tls::Peer;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
+use kms_core::control::LossRecord;
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{Answer, Preference, Stamping, Terms};
 use kms_proto::backup_codec::{BackupHeader, decode_header, decode_key, decode_shared, signed_bytes};
@@ -37,7 +38,7 @@ pub(super) async fn plan(
     let withheld = Withheld::take(handles, request, &mut content);
     withheld.check_plan(request)?;
 
-    let Content { keys, removals, shared } = content;
+    let Content { keys, removals, shared, .. } = content;
     if terms.new_cluster && terms.merges_operators() && caller.is_some_and(|caller| revokes(&shared, caller)) {
         // The command would lock itself out before the first key is restored.
         return Err(Status::failed_precondition(
@@ -91,7 +92,6 @@ async fn restore_request(
 
     let mut content = Content::of(request)?;
     let withheld = Withheld::take(handles, request, &mut content);
-    handles.backups.reached.ledger.adopt(&withheld.to_adopt).map_err(internal)?;
 
     let restore = handles.service.restore_from(terms);
     let restored = restore_content(&restore, request, &content, details).await;
@@ -100,14 +100,25 @@ async fn restore_request(
         handles.backups.reporter.note_present_state(handles.clock.now()).map_err(internal)?;
     }
 
-    if !request.new_cluster {
-        let lost = &handles.backups.reached.lost;
-        let items = restored.shared.iter().filter(|item| item.fate() == pb::ItemFate::Lost);
-        lost.add(items.map(|item| item.item.clone())).map_err(internal)?;
-        lost.add_withdrawal(&header, &handles.control.state()).map_err(internal)?;
-    }
+    record_losses(handles, &restored, content.losses.as_ref()).await.map_err(own_entry::unrecorded)?;
     record_step(handles, &header, request, is_second_cluster).await?;
     Ok(withheld.report(restored))
+}
+
+/// Records the changes that a restore has only named, and the losses that the backup knew of.
+async fn record_losses(
+    handles: &Handles,
+    restored: &pb::RestoreKeysResponse,
+    record: Option<&LossRecord>,
+) -> anyhow::Result<()> {
+    let lost = &handles.backups.reached.lost;
+    let region = handles.service.region();
+    if let Some(record) = record {
+        lost.restore(&handles.control, region, record).await?;
+    }
+
+    let items = restored.shared.iter().filter(|item| item.fate() == pb::ItemFate::Lost);
+    lost.add(&handles.control, region, items.map(|item| item.item.clone()).collect()).await
 }
 
 fn header_of(request: &pb::RestoreKeysRequest) -> Result<BackupHeader, Status> {

@@ -7,7 +7,7 @@ use crate::node::membership::registration::Registration;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_control::ControlNode;
-use kms_core::control::FormatLevel;
+use kms_core::control::{FormatLevel, LossRecord};
 use kms_core::recovery::backup::{BackupOrigin, Coverage, KeyBackup, SharedBackup};
 use kms_core::regional::{Removal, Stamp};
 use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
@@ -64,6 +64,7 @@ pub(crate) struct Snapshot {
     pub(crate) keys: Vec<KeyBackup>,
     /// The tombstones but those of grants, which are read from the store later.
     removals: Vec<(Removal, Stamp)>,
+    losses: Option<LossRecord>,
     /// The other files of a folder whose contents this state has, and the positions that it has reached.
     covered: Coverage,
     /// `None` unless this is a file from which the Region restores itself.
@@ -83,7 +84,16 @@ impl Snapshot {
             header.signing_key_id = is_stamped.then(|| source.registration.signer.public().id());
             let removals = regional.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
             let (shared, keys) = (SharedBackup::of(control), KeyBackup::all(&header.region, regional, control));
-            Self { header, shared, keys, removals: removals.collect(), covered: Coverage::default(), lacking: None }
+            let losses = control.loss_record(&header.region);
+            Self {
+                header,
+                shared,
+                keys,
+                losses,
+                removals: removals.collect(),
+                covered: Coverage::default(),
+                lacking: None,
+            }
         })
     }
 
@@ -112,7 +122,7 @@ impl Snapshot {
         let covered = coverage_codec::encode(&self.covered);
         let covered = covered.chunks(ITEMS_PER_RECORD).map(|entries| BackupItem::Coverage(entries.to_vec()));
         let removals = self.removals.chunks(ITEMS_PER_RECORD).map(|some| BackupItem::Removals(some.to_vec()));
-        for item in covered.chain(removals) {
+        for item in covered.chain(removals).chain(self.losses.map(BackupItem::Losses)) {
             sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
         }
         if self.header.signing_key_id.is_some() {
@@ -199,6 +209,6 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         regions,
         succeeds: 0,
         known_batches: Vec::new(),
-        secret_withdrawn_at: source.control.state().secret_withdrawn_at(source.service.region()),
+        series_since: None,
     }
 }

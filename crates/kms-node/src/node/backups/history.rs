@@ -1,12 +1,14 @@
 //! The backups that were made from this store: the last complete one for operators and alerts, and the store's history
 //! for restores.
 //!
-//! Both rows have a version, 1, and then times in milliseconds, 8 bytes big endian each. The first row has the time at
+//! Each row has a version, 1, and then times in milliseconds, 8 bytes big endian each. The first row has the time at
 //! which the last complete backup was made. The second has the time of the last backup, then start and end of each gap.
+//! The third has the times of the latest single files.
 
 use crate::error::NodeError;
 use kms_core::recovery::backup_folder::keys_without_backup;
 use kms_core::recovery::legacy::StoreHistory;
+use kms_proto::backup_codec::BackupHeader;
 use kms_service::PublishedState;
 use kms_store::{Keyspace, Store, StoreError};
 use kms_types::Timestamp;
@@ -16,6 +18,9 @@ use std::time::Instant;
 
 const LAST_KEY: &[u8] = b"backup/last";
 const HISTORY_KEY: &[u8] = b"backup/history";
+const FILES_KEY: &[u8] = b"backup/files";
+/// Most single files on record. A series ends if the Region makes more between two of its files.
+const FILES_MAX: usize = 1_024;
 const VERSION: u8 = 1;
 /// A count reads every key. It is reused for this many times its duration, so that counting takes 5 % of a core at most.
 const COUNT_REUSE: u32 = 20;
@@ -74,6 +79,28 @@ impl BackupHistory {
         let mut history = self.history.lock();
         history.backed_up(taken_at);
         save(self.store.as_ref(), &history)
+    }
+
+    /// Records a single file, and returns its [`BackupHeader::series_since`]. A snapshot takes the record back together with
+    /// the state, so a store that knows the `previous` file has all of its changes.
+    ///
+    /// # Errors
+    /// Fails when the store does.
+    pub(crate) fn add_file(
+        &self,
+        taken_at: Timestamp,
+        previous: Option<&BackupHeader>,
+    ) -> Result<Timestamp, StoreError> {
+        let stored = self.store.get(Keyspace::Node, FILES_KEY)?.unwrap_or_default();
+        let known = times(stored.strip_prefix(&[VERSION]).unwrap_or_default());
+        self.store.put_durably(
+            Keyspace::Node,
+            FILES_KEY,
+            &row([taken_at].into_iter().chain(known.clone()).take(FILES_MAX)),
+        )?;
+
+        let continued = previous.filter(|previous| known.clone().any(|time| time == previous.origin.taken_at));
+        Ok(continued.and_then(|previous| previous.series_since).unwrap_or(taken_at))
     }
 
     /// Returns when the last complete backup of the present store was made.
@@ -138,10 +165,13 @@ fn row(times: impl IntoIterator<Item = Timestamp>) -> Vec<u8> {
     [VERSION].into_iter().chain(times.into_iter().flat_map(|time| time.millis().to_be_bytes())).collect()
 }
 
+fn times(bytes: &[u8]) -> impl Iterator<Item = Timestamp> + Clone {
+    bytes.as_chunks().0.iter().map(|millis| Timestamp::from_millis(u64::from_be_bytes(*millis)))
+}
+
 /// Returns the first time of a row, and the pairs after it.
 fn parse(row: &[u8]) -> anyhow::Result<(Timestamp, Vec<Timestamp>)> {
-    let times = row.strip_prefix(&[VERSION]).filter(|times| times.len() % 16 == 8).unwrap_or_default();
-    let mut times = times.as_chunks().0.iter().map(|millis| Timestamp::from_millis(u64::from_be_bytes(*millis)));
+    let mut times = times(row.strip_prefix(&[VERSION]).filter(|times| times.len() % 16 == 8).unwrap_or_default());
     let first = times.next().ok_or_else(|| NodeError::damaged("the time of the last backup is damaged"))?;
     Ok((first, times.collect()))
 }

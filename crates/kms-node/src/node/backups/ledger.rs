@@ -4,11 +4,10 @@
 //! regional  0x0b GENERATION-ID      batches of a generation that this store has written
 //!           0x0d GENERATION-ID      the last of them that it has offered to the control log
 //!           0x0e ID NUMBER KIND     the [`Receipt`] of a file that it has written
-//! node      backup/merged/FILE      bytes of a file that it has merged, and when; also positions ([`coverage_codec`])
+//! node      backup/merged/FILE      bytes of a file that it has merged, and when; also receipts and positions ([`coverage_codec`])
 //!           backup/noticed/GEN      bytes of a generation for which it has held its dates
 //!           backup/awaited/GEN      bytes of a generation for which it has begun a wait
 //!           backup/second/ID        a generation that another node has begun beside this one
-//!           backup/adopted/KEY-ID   a key of another cluster that is younger than this one
 //!           backup/lacks            the start at which it became suspect of lacking changes
 //!           backup/last-merge       meridian.cluster.v1.FolderMerge
 //!           backup/last-written     ID of the last generation that it has begun
@@ -16,14 +15,13 @@
 //! ```
 //! Numbers and times in milliseconds have 8 bytes, big endian.
 
-use super::receipt::Receipt;
-use kms_backup::{FolderFile, Generation, Kind};
-use kms_core::recovery::backup::{Coverage, Reach};
+use kms_backup::{FolderFile, Generation, Kind, RegionFiles};
+use kms_core::recovery::backup::{Coverage, Reach, Receipt};
 use kms_proto::cluster::v1::FolderMerge;
 use kms_proto::coverage_codec;
 use kms_proto::regional_codec::Row;
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
-use kms_types::{KeyId, Timestamp};
+use kms_types::Timestamp;
 use prost::Message as _;
 use std::sync::Arc;
 
@@ -31,10 +29,13 @@ use std::sync::Arc;
 const BATCHES_PREFIX: u8 = 0x0b;
 const REPORTED_PREFIX: u8 = 0x0d;
 const RECEIPT_PREFIX: u8 = 0x0e;
+const MERGED: &[u8] = b"backup/merged/";
 const LACKS: &[u8] = b"backup/lacks";
 const LAST_MERGE: &[u8] = b"backup/last-merge";
 const LAST_WRITTEN: &[u8] = b"backup/last-written";
 const LAST_ENDED: &[u8] = b"backup/last-ended";
+/// Most merged receipts of one name that are read. A file whose receipt is left out is only kept longer.
+const RECEIPTS_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct Ledger(pub(super) Arc<dyn Store>);
@@ -58,7 +59,8 @@ pub(super) fn reported_row(generation: u64, batch: u64) -> Row {
     Row { key, value: Some(batch.to_be_bytes().to_vec()) }
 }
 
-/// Returns the row of a file's receipt. Without a receipt, the store no longer claims to have the file's contents.
+/// Returns the row of a file's receipt. The store gets it together with the file's changes, so a snapshot takes both back.
+/// Without a receipt, the store no longer claims to have the file's contents.
 pub(super) fn receipt_row(file: FolderFile, receipt: Option<Receipt>) -> Row {
     let mut key = vec![RECEIPT_PREFIX];
     key.extend(file.generation.id.to_be_bytes());
@@ -68,15 +70,11 @@ pub(super) fn receipt_row(file: FolderFile, receipt: Option<Receipt>) -> Row {
 }
 
 fn merged_key(file: &str) -> Vec<u8> {
-    format!("backup/merged/{file}").into_bytes()
+    [MERGED, file.as_bytes()].concat()
 }
 
 fn second_writer_key(generation: u64) -> Vec<u8> {
     format!("backup/second/{generation:016x}").into_bytes()
-}
-
-fn adopted_key(key_id: &KeyId) -> Vec<u8> {
-    format!("backup/adopted/{key_id}").into_bytes()
 }
 
 impl Ledger {
@@ -134,6 +132,20 @@ impl Ledger {
         Ok(row.filter(|[merged, _]| *merged >= bytes).map(|[_, at]| Timestamp::from_millis(at)))
     }
 
+    /// Returns the receipts of everything that this store has written or merged under a file's name.
+    pub(super) fn receipts(&self, files: &RegionFiles, file: FolderFile) -> Result<Vec<Receipt>, StoreError> {
+        let start = merged_key(&coverage_codec::receipt_prefix(&files.name(file)));
+        let end = [start.as_slice(), &[u8::MAX]].concat();
+        let rows = self.0.range(Keyspace::Node, &start, Some(&end), RECEIPTS_MAX)?;
+
+        let entries = rows.iter().filter_map(|(key, value)| {
+            let name = str::from_utf8(key.strip_prefix(MERGED)?).ok()?;
+            Some((name.to_owned(), u64::from_be_bytes(*value.first_chunk()?)))
+        });
+        let merged = coverage_codec::decode(entries).receipts.into_iter().map(|(_, receipt)| receipt);
+        Ok(merged.chain(self.receipt(file)?).collect())
+    }
+
     /// Returns how far this store has merged a generation.
     pub(super) fn merged_reach(&self, generation: u64) -> Result<Reach, StoreError> {
         let [batch, time] = coverage_codec::position_names(generation).map(|name| {
@@ -149,20 +161,6 @@ impl Ledger {
 
     pub(super) fn note_second_writer(&self, generation: u64) -> Result<(), StoreError> {
         self.0.put_durably(Keyspace::Node, &second_writer_key(generation), &[])
-    }
-
-    /// See [`kms_core::recovery::restore::OwnKeys::needs_adoption`]. After an error of the store no key is adopted.
-    pub(crate) fn is_adopted(&self, key_id: &KeyId) -> bool {
-        matches!(self.0.get(Keyspace::Node, &adopted_key(key_id)), Ok(Some(_)))
-    }
-
-    pub(crate) fn adopt(&self, key_ids: &[KeyId]) -> Result<(), StoreError> {
-        if key_ids.is_empty() {
-            return Ok(());
-        }
-        let mut batch = WriteBatch::new();
-        key_ids.iter().for_each(|key_id| batch.put(adopted_key(key_id), Vec::new()));
-        self.0.write_durably(Keyspace::Node, batch)
     }
 
     /// Records that this store has everything that a source covers.

@@ -1,77 +1,105 @@
 //! The changes that a backup of this cluster has, and that no restore repeats. They are a finding until an operator accepts that.
 //!
-//! A restore names each change only once, so the list is stored: one line of text for each.
+//! A restore names each change only once. So the store keeps the list, with one line of text for each, and the control log has a
+//! copy ([`LossRecord`]). Either of the two can be lost or go back without the other.
 
-use kms_core::control::ControlState;
-use kms_proto::backup_codec::BackupHeader;
+use super::reporter::propose;
+use kms_control::ControlNode;
+use kms_core::control::{ControlState, FormatLevel, LossRecord, LostItems, RecoveryBody};
 use kms_store::{Keyspace, Store, StoreError};
+use kms_types::RegionName;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const ITEMS_KEY: &[u8] = b"backup/lost-changes";
-/// Row with the latest [`BackupHeader::secret_withdrawn_at`] that was noted: milliseconds, 8 bytes big endian.
-const SECRET_KEY: &[u8] = b"backup/lost-withdrawal";
-/// Most changes that are kept by name.
-const ITEMS_MAX: usize = 1_000;
-const FURTHER: &str = "further changes beyond the first 1,000";
-const SECRET: &str = "a secret that was withdrawn from the principals file, or a replaced backup recipient";
+/// Represents a loss record while the control log cannot take one.
+const LATER_RECORD: &str = "any later change of the principals file or the backup recipient";
 
 /// The list of one store.
 #[derive(Debug)]
 pub(crate) struct LostChanges {
     store: Arc<dyn Store>,
-    items: Mutex<BTreeSet<String>>,
+    stored: Mutex<LostItems>,
 }
 
 impl LostChanges {
     pub(super) fn open(store: &Arc<dyn Store>) -> Result<Self, StoreError> {
         let row = store.get(Keyspace::Node, ITEMS_KEY)?.unwrap_or_default();
-        let items = String::from_utf8_lossy(&row).lines().map(str::to_owned).collect();
-        Ok(Self { store: Arc::clone(store), items: Mutex::new(items) })
+        let names = String::from_utf8_lossy(&row).lines().map(str::to_owned).collect();
+        Ok(Self { store: Arc::clone(store), stored: Mutex::new(LostItems { names, accepted_at: None }) })
     }
 
     /// Returns what was changed, such as `user 111122223333/orders`.
-    pub(crate) fn items(&self) -> Vec<String> {
-        self.items.lock().iter().cloned().collect()
+    pub(crate) fn items(&self, control: &ControlState, region: &RegionName) -> Vec<String> {
+        let mut lost = control.lost_items(region);
+        lost.add(self.stored.lock().names.clone());
+        lost.names.into_iter().collect()
     }
 
-    /// Adds changes; durable afterwards.
-    pub(crate) fn add(&self, lost: impl IntoIterator<Item = String>) -> Result<(), StoreError> {
-        self.change(|items| {
-            for item in lost {
-                items.insert(if items.len() < ITEMS_MAX { item } else { FURTHER.to_owned() });
-            }
-        })
-    }
-
-    /// Adds the withdrawal of a secret that a backup knows of and the control log does not; durable afterwards. A snapshot of
-    /// the whole machine takes the file back together with the log.
-    pub(crate) fn add_withdrawal(&self, header: &BackupHeader, control: &ControlState) -> Result<(), StoreError> {
-        if header.secret_withdrawn_at <= control.secret_withdrawn_at(&header.region) {
+    /// Adds changes to the store and the control log. Blocks.
+    pub(crate) async fn add(
+        &self,
+        control: &ControlNode,
+        region: &RegionName,
+        names: Vec<String>,
+    ) -> anyhow::Result<()> {
+        if names.is_empty() {
             return Ok(());
         }
-        let at = header.secret_withdrawn_at.unwrap_or_default().millis().to_be_bytes();
-        if self.store.get(Keyspace::Node, SECRET_KEY)?.is_some_and(|noted| noted.as_slice() >= at.as_slice()) {
-            return Ok(());
-        }
-        self.add([SECRET.to_owned()])?;
-        self.store.put_durably(Keyspace::Node, SECRET_KEY, &at)
+        self.change(|stored| stored.add(names))?;
+        self.report(control, region).await
     }
 
-    /// Empties the list at an operator's request; durable afterwards.
-    pub(crate) fn accept(&self) -> Result<(), StoreError> {
-        self.change(BTreeSet::clear)
-    }
-
-    fn change(&self, change: impl FnOnce(&mut BTreeSet<String>)) -> Result<(), StoreError> {
-        let mut items = self.items.lock();
-        let before = items.len();
-        change(&mut items);
-        if items.len() == before {
+    /// Gives the control log what it lacks of a backup's record. Blocks.
+    pub(crate) async fn restore(
+        &self,
+        control: &ControlNode,
+        region: &RegionName,
+        record: &LossRecord,
+    ) -> anyhow::Result<()> {
+        let state = control.state();
+        if !state.lacks_losses(region, record) {
             return Ok(());
         }
-        let lines: Vec<&str> = items.iter().map(String::as_str).collect();
+        if state.format_level() < FormatLevel::STABLE {
+            // The cluster has gone back to before the end of its upgrade.
+            let names = record.lost_items.names.iter().cloned().chain([LATER_RECORD.to_owned()]);
+            return Ok(self.change(|stored| stored.add(names))?);
+        }
+        propose(control, RecoveryBody::ReportLosses(Box::new(record.clone()))).await
+    }
+
+    /// Gives the control log the stored changes that it lacks.
+    pub(super) async fn report(&self, control: &ControlNode, region: &RegionName) -> anyhow::Result<()> {
+        // The state is read first, so that a concurrent acceptance makes the report void.
+        let state = control.state();
+        let names = self.stored.lock().names.clone();
+        if names.is_empty() || state.format_level() < FormatLevel::STABLE {
+            return Ok(());
+        }
+
+        let lost_items = LostItems { names, ..state.lost_items(region) };
+        self.restore(control, region, &LossRecord { lost_items, ..LossRecord::default() }).await
+    }
+
+    /// Empties both lists at an operator's request. Blocks.
+    pub(crate) async fn accept(&self, control: &ControlNode, region: &RegionName) -> anyhow::Result<()> {
+        let state = control.state();
+        if self.items(&state, region).is_empty() {
+            return Ok(());
+        }
+
+        self.change(|stored| stored.names.clear())?;
+        if state.format_level() >= FormatLevel::STABLE {
+            propose(control, RecoveryBody::AcceptLostItems).await?;
+        }
+        Ok(())
+    }
+
+    fn change(&self, change: impl FnOnce(&mut LostItems)) -> Result<(), StoreError> {
+        let mut stored = self.stored.lock();
+        change(&mut stored);
+        let lines: Vec<&str> = stored.names.iter().map(String::as_str).collect();
         self.store.put_durably(Keyspace::Node, ITEMS_KEY, lines.join("\n").as_bytes())
     }
 }

@@ -116,7 +116,7 @@ impl Reached {
 
     /// Records the positions of a backup that an operator has restored to a Region without a folder; durable afterwards.
     pub(crate) fn note_merged(&self, merged: Coverage, now: Timestamp) -> Result<(), StoreError> {
-        self.ledger.add_merged(&Coverage { files: Vec::new(), ..merged }, now)
+        self.ledger.add_merged(&Coverage::of_positions(merged.positions), now)
     }
 
     /// Returns how far this store has come in a generation. After an error of the store it claims nothing.
@@ -154,7 +154,7 @@ impl Reached {
     pub(crate) fn give_up(&self, recorded: &Positions, now: Timestamp) -> Result<(), StoreError> {
         let reach = |position: &Position| (position.generation, Reach { batch: position.batch, at: position.at });
         let positions = recorded.0.iter().map(reach).collect();
-        self.note_merged(Coverage { files: Vec::new(), positions }, now)
+        self.note_merged(Coverage::of_positions(positions), now)
     }
 }
 
@@ -192,7 +192,7 @@ mod tests {
         let (_, second) = empty();
         assert_eq!(second.missing_period(&recorded), Some((at(5), at(9))));
         for (backup, is_complete) in backups.iter().zip([false, true]) {
-            second.ledger.add_merged(&Coverage { files: Vec::new(), positions: backup.clone() }, at(10)).unwrap();
+            second.ledger.add_merged(&Coverage::of_positions(backup.clone()), at(10)).unwrap();
             assert_eq!(second.missing_period(&recorded).is_none(), is_complete);
         }
 

@@ -70,6 +70,9 @@ impl Reporter {
                 if let Err(error) = self.report(&control, clock.now()).await {
                     tracing::debug!(%error, "the position of this Region's changes was not reported; this will be retried");
                 }
+                if let Err(error) = self.reached.lost.report(&control, self.published.region()).await {
+                    tracing::debug!(%error, "the lost changes were not reported; this will be retried");
+                }
             }
         };
         shutdown.run_until_cancelled(rounds).await;
@@ -130,7 +133,7 @@ impl Reporter {
 
         if let Some(report) = self.recorded().report(&own, |position| self.reached.includes(position)) {
             self.note_reported(own.0).await?;
-            propose(control, report).await?;
+            propose(control, RecoveryBody::ReportPositions(report)).await?;
         }
         Ok(())
     }
@@ -146,7 +149,8 @@ impl Reporter {
             }
 
             if let Fork::Overtaken(lost) = fork {
-                propose(control, ReportPositions { reached: vec![lost], ..ReportPositions::default() }).await?;
+                let report = ReportPositions { reached: vec![lost], ..ReportPositions::default() };
+                propose(control, RecoveryBody::ReportPositions(report)).await?;
                 self.note_reported(vec![position]).await?;
             }
         }
@@ -198,8 +202,9 @@ impl Reporter {
     }
 }
 
-async fn propose(control: &ControlNode, report: ReportPositions) -> anyhow::Result<()> {
-    match control.propose(ControlBody::Recovery(RecoveryBody::ReportPositions(report))).await?.outcome {
+/// Proposes a change of the Region's own entry, and waits until the Region has applied it.
+pub(super) async fn propose(control: &ControlNode, report: RecoveryBody) -> anyhow::Result<()> {
+    match control.propose(ControlBody::Recovery(report)).await?.outcome {
         ControlOutcome::Done => Ok(()),
         ControlOutcome::Refused(refusal) => anyhow::bail!("{refusal}"),
     }

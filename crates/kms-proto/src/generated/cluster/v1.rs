@@ -3808,6 +3808,10 @@ pub struct BackUpRegionRequest {
     /// The recipient's public key.
     #[prost(bytes = "vec", tag = "1")]
     pub recipient: ::prost::alloc::vec::Vec<u8>,
+    /// The header of the last file in the caller's series of backups (meridian.state.v1.BackupHeader). The new file continues
+    /// that series only if the Region's present store has made that file.
+    #[prost(bytes = "vec", optional, tag = "70")]
+    pub previous_header: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupPart {
@@ -3903,6 +3907,13 @@ pub struct RestoreKeysRequest {
     /// With `new_cluster`: RestoreKeys records this after everything else in the request.
     #[prost(message, optional, tag = "61")]
     pub cluster_restore: ::core::option::Option<ClusterRestoreStep>,
+    /// A meridian.state.v1.BackupLossRecord of the backup. PlanRestore ignores it.
+    #[prost(bytes = "vec", optional, tag = "70")]
+    pub loss_record: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    /// With `second_cluster`: no answer of the plan had `has_own_items`. A cluster that was never restored then takes the backup's
+    /// cluster for its lost predecessor.
+    #[prost(bool, tag = "71")]
+    pub is_unrelated: bool,
 }
 /// The beginning or the end of a Region's restore of a lost cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3968,6 +3979,9 @@ pub struct RestoreKeysResponse {
     /// False in versions before 0.4, which ignore `new_replicas` and `prefers_backup`.
     #[prost(bool, tag = "50")]
     pub compares_replicas: bool,
+    /// With `second_cluster`: the request has a key that this cluster has created, or one of its users or roles.
+    #[prost(bool, tag = "70")]
+    pub has_own_items: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredItem {

@@ -195,7 +195,7 @@ pub struct Replicas {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51, 60, 61, 62, 70, 71")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51, 60, 61, 62, 70, 71, 72, 73")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -242,6 +242,12 @@ pub mod recovery_command {
         /// Needs format level 11.
         #[prost(message, tag = "71")]
         AcceptSecrets(super::AcceptSecrets),
+        /// Needs format level 11.
+        #[prost(message, tag = "72")]
+        ReportLosses(super::LossRecord),
+        /// Needs format level 11.
+        #[prost(message, tag = "73")]
+        AcceptLostItems(super::AcceptLostItems),
     }
 }
 /// The secrets in a Region's files, each as the first 8 bytes of its SHA-256.
@@ -263,9 +269,36 @@ pub struct RegionSecrets {
     /// Those that any Region has withdrawn, unless this one may keep them; ascending.
     #[prost(fixed64, repeated, tag = "2")]
     pub withdrawn: ::prost::alloc::vec::Vec<u64>,
-    /// When the Region itself has last withdrawn one.
+    /// When an operator has last let the Region use a withdrawn secret or a former file.
     #[prost(uint64, optional, tag = "3")]
-    pub withdrawn_at_ms: ::core::option::Option<u64>,
+    pub accepted_at_ms: ::core::option::Option<u64>,
+}
+/// The shared items whose later changes only a Region's backups have.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostItems {
+    /// Such as "user 111122223333/orders"; ascending.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When an operator has last emptied the list.
+    #[prost(uint64, optional, tag = "2")]
+    pub accepted_at_ms: ::core::option::Option<u64>,
+}
+/// An operator accepts the loss of the changes that the proposing Region names.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcceptLostItems {}
+/// What a Region needs to notice that withdrawn access may work again.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LossRecord {
+    #[prost(message, optional, tag = "1")]
+    pub lost_items: ::core::option::Option<LostItems>,
+    /// The histories of its principals file and its recipient, if it has replaced them.
+    #[prost(message, repeated, tag = "2")]
+    pub files: ::prost::alloc::vec::Vec<Fingerprints>,
+    /// As in RegionSecrets.
+    #[prost(fixed64, repeated, tag = "3")]
+    pub withdrawn_secrets: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub files_accepted_at_ms: ::core::option::Option<u64>,
 }
 /// What one Region has restored of a lost cluster.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1299,6 +1332,9 @@ pub struct RegionRecovery {
     /// Absent while empty. Needs format level 11.
     #[prost(message, optional, tag = "70")]
     pub secrets: ::core::option::Option<RegionSecrets>,
+    /// Absent while empty. Needs format level 11.
+    #[prost(message, optional, tag = "71")]
+    pub lost_items: ::core::option::Option<LostItems>,
 }
 /// Keys that await an operator's confirmation. Nothing is sealed to the one, and signatures of the other are invalid.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2436,12 +2472,12 @@ pub struct BackupHeader {
     /// In a folder, from format level 11 on: the ID of the last generation that the node of this store has ended itself.
     #[prost(fixed64, tag = "70")]
     pub succeeds: u64,
-    /// From format level 11 on: when the Region had last withdrawn a secret from its principals file, or its recipient.
-    #[prost(uint64, optional, tag = "71")]
-    pub secret_withdrawn_at_ms: ::core::option::Option<u64>,
     /// In a folder, from format level 11 on: how far the Region's changes were known to go, whether or not the store had them.
     #[prost(message, repeated, tag = "72")]
     pub known_batches: ::prost::alloc::vec::Vec<KnownBatch>,
+    /// In a single file, from format level 11 on: when its series began. Each file of a series has the changes of the earlier ones.
+    #[prost(uint64, optional, tag = "73")]
+    pub series_since_ms: ::core::option::Option<u64>,
 }
 /// The last batch of a generation in which a caller has changed something.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2528,6 +2564,14 @@ pub mod backup_coverage {
         #[prost(uint64, tag = "2")]
         pub bytes: u64,
     }
+}
+/// From format level 11 on, unless it is empty. It comes before the keys.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupLossRecord {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(message, optional, tag = "19")]
+    pub record: ::core::option::Option<LossRecord>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRow {

@@ -4,8 +4,8 @@ use crate::state_formats::samples::{at, initial, ireland, material, multi, seale
 use crate::state_formats::strategies;
 use kms_core::control::{
     ClusterKeys, ClusterRestore, ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus,
-    KeptProperties, Position, Positions, RecoveryBody, RegionEntry, RegionRecovery, RegionRole, ReportPositions,
-    ResealMaterial, SecretId, Secrets, SecretsInUse, ShortKeyId, UnconfirmedKeys,
+    KeptProperties, LossRecord, LostItems, Position, Positions, RecoveryBody, RegionEntry, RegionRecovery, RegionRole,
+    ReportPositions, ResealMaterial, SecretId, Secrets, SecretsInUse, ShortKeyId, UnconfirmedKeys,
 };
 use proptest::collection::{btree_map, btree_set};
 use proptest::option;
@@ -46,8 +46,19 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
         ("report-mirror", RecoveryBody::ReportMirror(true)),
         ("report-secrets", RecoveryBody::ReportSecrets(used_secrets())),
         ("accept-secrets", RecoveryBody::AcceptSecrets),
+        ("report-losses", RecoveryBody::ReportLosses(Box::new(loss_record()))),
+        ("accept-lost-items", RecoveryBody::AcceptLostItems),
     ];
     bodies.into_iter().map(|(name, body)| (name, ControlBody::Recovery(body))).collect()
+}
+
+pub(crate) fn loss_record() -> LossRecord {
+    LossRecord {
+        lost_items: LostItems { names: ["residency rules".to_owned()].into(), accepted_at: Some(at(4)) },
+        files: Fingerprints([(FileKind::Principals, vec!["0a".into(), "0b".into()])].into()),
+        withdrawn_secrets: [SecretId(1)].into(),
+        files_accepted_at: Some(at(5)),
+    }
 }
 
 fn used_secrets() -> SecretsInUse {
@@ -111,9 +122,13 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
 
     let mut with_secrets = restored.clone();
     with_secrets.recovery.secrets =
-        Secrets { in_use: used_secrets(), withdrawn: [SecretId(1)].into(), withdrawn_at: Some(at(5)) };
+        Secrets { in_use: used_secrets(), withdrawn: [SecretId(1)].into(), accepted_at: Some(at(5)) };
+
+    let mut with_lost_items = restored.clone();
+    with_lost_items.recovery.lost_items = loss_record().lost_items;
 
     vec![
+        ("region-lost-items", ControlChange::PutRegion(Arc::new(with_lost_items))),
         ("region-secrets", ControlChange::PutRegion(Arc::new(with_secrets))),
         ("region-restored-and-mirrored", ControlChange::PutRegion(Arc::new(restored))),
         ("region-positions", ControlChange::PutRegion(with_position)),
@@ -170,7 +185,12 @@ fn secrets() -> impl Strategy<Value = Secrets> {
     let in_use = (btree_set(id(), 0..3), option::of(id()))
         .prop_map(|(principals, recipient)| SecretsInUse { principals, recipient });
     (in_use, btree_set(id(), 0..3), option::of(strategies::time()))
-        .prop_map(|(in_use, withdrawn, withdrawn_at)| Secrets { in_use, withdrawn, withdrawn_at })
+        .prop_map(|(in_use, withdrawn, accepted_at)| Secrets { in_use, withdrawn, accepted_at })
+}
+
+fn lost_items() -> impl Strategy<Value = LostItems> {
+    (btree_set("[a-z /]{0,8}", 0..3), option::of(strategies::time()))
+        .prop_map(|(names, accepted_at)| LostItems { names, accepted_at })
 }
 
 fn cluster_restore() -> impl Strategy<Value = ClusterRestore> {
@@ -194,11 +214,11 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
         option::of(strategies::time()),
         btree_map(file_kind(), proptest::collection::vec("[a-f0-9]{0,8}", 1..3), 0..3).prop_map(Fingerprints),
         positions().prop_map(Positions),
-        (cluster_restore(), any::<bool>(), secrets()),
+        (cluster_restore(), any::<bool>(), secrets(), lost_items()),
     )
         .prop_map(
             |(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions, reported)| {
-                let (cluster_restore, is_mirrored, secrets) = reported;
+                let (cluster_restore, is_mirrored, secrets, lost_items) = reported;
                 RegionRecovery {
                     wrapped_keys,
                     former_wrapped_keys,
@@ -209,6 +229,7 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
                     cluster_restore,
                     is_mirrored,
                     secrets,
+                    lost_items,
                 }
             },
         )

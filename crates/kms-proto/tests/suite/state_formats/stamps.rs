@@ -81,7 +81,12 @@ fn stamp() -> impl Strategy<Value = Stamp> {
 pub(crate) fn of_key() -> impl Strategy<Value = KeyStamps> {
     let property = prop_oneof![
         select(SINGLE.to_vec()),
-        select(vec![Property::Mark(Mark::Awaited), Property::Mark(Mark::MovedTags), Property::AnyImport]),
+        select(vec![
+            Property::Mark(Mark::Adopted),
+            Property::Mark(Mark::Awaited),
+            Property::Mark(Mark::MovedTags),
+            Property::AnyImport
+        ]),
         // The API takes no empty tag key. The codec stores a mark under it.
         ".{1,4}".prop_map(Property::Tag),
         strategies::material().prop_map(Property::Import),

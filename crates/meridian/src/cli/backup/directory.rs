@@ -1,6 +1,7 @@
 //! A directory of backups: `REGION-TIME.backup`, so that names sort by time.
 
 use kms_backup::{Kind, ReadError, read_header};
+use kms_proto::backup_codec::BackupHeader;
 use kms_types::RegionName;
 use std::collections::BTreeSet;
 use std::io;
@@ -15,11 +16,43 @@ pub(super) fn new_name(region: &RegionName) -> String {
     format!("{region}-{}{SUFFIX}", jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ"))
 }
 
-/// Deletes all but the newest backups of a Region, and returns them. The newest one of each store stays too, and so does its
+/// Returns the header of a Region's newest backup.
+pub(super) fn newest(directory: &Path, region: &RegionName) -> io::Result<Option<BackupHeader>> {
+    Ok(list(directory, region)?.iter().find_map(|path| read_header(path, Kind::Full).ok()))
+}
+
+/// Deletes all but the newest backups of a Region, and returns them. The newest one of each series stays too, and so does its
 /// newest one that is not partial: after a loss, later backups lack what was not restored yet.
 /// Also deletes what killed jobs have left.
 pub(super) fn delete_older(directory: &Path, region: &RegionName, keep: usize) -> io::Result<Vec<PathBuf>> {
     kms_files::files::remove_abandoned(directory, |name| is_backup_of(region, name));
+
+    let mut seen = BTreeSet::new();
+    let mut seen_complete = BTreeSet::new();
+    let mut deleted = Vec::new();
+    for (newer, path) in list(directory, region)?.into_iter().enumerate() {
+        let header = match read_header(&path, Kind::Full) {
+            Ok(header) => header,
+            Err(error @ ReadError::Failed(_)) => return Err(io::Error::other(error)),
+            // An operator has to decide about a damaged file.
+            Err(ReadError::Damaged(_) | ReadError::Locked(_)) => continue,
+        };
+
+        // Files from below format level 11 name only their store.
+        let series = (header.origin.store_since, header.series_since);
+        let is_newest = seen.insert(series);
+        let is_newest_complete = !header.is_partial && seen_complete.insert(series);
+        if newer >= keep && !is_newest && !is_newest_complete {
+            std::fs::remove_file(&path)?;
+            deleted.push(path);
+        }
+    }
+    deleted.reverse();
+    Ok(deleted)
+}
+
+/// Returns the backups of a Region, newest first.
+fn list(directory: &Path, region: &RegionName) -> io::Result<Vec<PathBuf>> {
     let mut backups = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
@@ -27,31 +60,8 @@ pub(super) fn delete_older(directory: &Path, region: &RegionName, keep: usize) -
             backups.push(entry.path());
         }
     }
-    backups.sort();
-
-    let mut stores = BTreeSet::new();
-    let mut complete_stores = BTreeSet::new();
-    let mut deleted = Vec::new();
-    for (newer, path) in backups.into_iter().rev().enumerate() {
-        let header = match read_header(&path, Kind::Full) {
-            Ok(header) => header,
-            Err(error @ ReadError::Failed(_)) => return Err(io::Error::other(error)),
-            // An operator has to decide about a damaged file.
-            Err(ReadError::Damaged(_) | ReadError::Locked(_)) => continue,
-        };
-        let is_newest_of_store = if header.is_partial {
-            stores.insert(header.origin.store_since)
-        } else {
-            stores.insert(header.origin.store_since);
-            complete_stores.insert(header.origin.store_since)
-        };
-        if newer >= keep && !is_newest_of_store {
-            std::fs::remove_file(&path)?;
-            deleted.push(path);
-        }
-    }
-    deleted.reverse();
-    Ok(deleted)
+    backups.sort_by(|a, b| b.cmp(a));
+    Ok(backups)
 }
 
 fn is_backup_of(region: &RegionName, name: &str) -> bool {
@@ -66,7 +76,7 @@ mod tests {
     use kms_core::recovery::backup::BackupOrigin;
     use kms_crypto::{BackupIdentity, BackupSealer};
     use kms_node::node::system::SystemEntropy;
-    use kms_proto::backup_codec::{BackupHeader, encode_header};
+    use kms_proto::backup_codec::encode_header;
     use kms_types::{ClusterId, Timestamp};
 
     fn start(region: &RegionName, store_since: u64, is_partial: bool) -> Vec<u8> {
@@ -89,7 +99,7 @@ mod tests {
             cluster_keys: Default::default(),
             regions: Default::default(),
             succeeds: 0,
-            secret_withdrawn_at: None,
+            series_since: None,
             known_batches: Vec::new(),
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1

@@ -7,7 +7,7 @@ use kms_core::recovery::backup::KeyBackup;
 use kms_types::Origin;
 use serde_json::json;
 
-pub(super) fn print(backup: &Backup, format: Format) -> anyhow::Result<()> {
+pub(super) fn print(backup: &Backup, is_partial: bool, format: Format) -> anyhow::Result<()> {
     let (Signed { header, end, .. }, shared) = (&backup.signed, backup.shared.last().cloned().unwrap_or_default());
     let mut keys: Vec<&KeyBackup> = backup.source.keys.iter().filter(|key| !backup.source.has_destroyed(key)).collect();
     keys.dedup_by_key(|key| key.record.key_id);
@@ -37,7 +37,7 @@ pub(super) fn print(backup: &Backup, format: Format) -> anyhow::Result<()> {
             "roles": roles,
             "residency_rules": rules,
             "keys_without_material": without_material,
-            "is_partial": header.is_partial,
+            "is_partial": is_partial,
         }));
     }
     let facts = [
@@ -59,7 +59,7 @@ pub(super) fn print(backup: &Backup, format: Format) -> anyhow::Result<()> {
     for key_id in &without_material {
         output::line(format_args!("{key_id} was still being created, so the backup has no material of it."));
     }
-    if header.is_partial {
+    if is_partial {
         output::line(format_args!("The file is undamaged. {}.", super::PARTIAL));
     } else {
         output::line("The file is complete and undamaged.");

@@ -15,13 +15,12 @@ use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
 use crate::node::backups::installation;
 use crate::node::backups::ledger::{batches_key, receipt_row, reported_row};
 use crate::node::backups::positions::random_id;
-use crate::node::backups::receipt::Receipt;
 use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_backup::{FolderFile, Generation, Kind, Position, RegionFiles};
-use kms_core::control::FormatLevel;
-use kms_core::recovery::backup::{Coverage, Reach};
+use kms_core::control::{FormatLevel, LossRecord};
+use kms_core::recovery::backup::{Coverage, Reach, Receipt};
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
@@ -60,8 +59,8 @@ struct Keeper {
     inspector: Inspector,
     shutdown: CancellationToken,
     runtime: Handle,
-    /// What a header had to say at the last check. It is read before the state, which may have become complete since.
-    facts: HeaderFacts,
+    /// Those of the last check. They are read before the state, which may have become complete since.
+    facts: Facts,
     /// [`BackupHeader::follows`] of the next file.
     follows: u64,
     /// [`BackupHeader::succeeds`] of the next file.
@@ -70,14 +69,14 @@ struct Keeper {
     full: Option<Full>,
 }
 
-/// The members of a [`BackupHeader`] that must be up to date in the newest file.
+/// What must be up to date in the newest files, although no record of a change has it.
 #[derive(Default, PartialEq, Eq)]
-struct HeaderFacts {
+struct Facts {
     authorities: Vec<u64>,
     regions: BTreeSet<RegionName>,
-    secret_withdrawn_at: Option<Timestamp>,
+    losses: Option<LossRecord>,
     is_partial: bool,
-    /// Stands for the known batches that the store lacks.
+    /// Represents the known batches that the store lacks.
     missing_period: Option<(Timestamp, Timestamp)>,
 }
 
@@ -119,7 +118,7 @@ pub(crate) fn start(
         source,
         shutdown,
         runtime: Handle::current(),
-        facts: HeaderFacts::default(),
+        facts: Facts::default(),
         follows: 0,
         succeeds: 0,
         full: None,
@@ -149,7 +148,7 @@ impl Keeper {
         while !self.shutdown.is_cancelled() {
             let written = self.folder.checked_recorder().as_ref().map(|open| open.file);
             let inspected = self.inspector.inspect(&self.files);
-            self.follow_header();
+            self.follow_facts();
 
             match inspected {
                 // The survey took the open file for this store's own, and the file has failed since.
@@ -172,13 +171,13 @@ impl Keeper {
         }
     }
 
-    /// Asks for a new file if the header of the newest one is out of date.
-    fn follow_header(&mut self) {
+    /// Asks for new files if the facts in the newest ones are out of date.
+    fn follow_facts(&mut self) {
         let control = self.source.control.state();
-        let facts = HeaderFacts {
+        let facts = Facts {
             authorities: installation::authorities(&self.source.tls),
             regions: installation::regions(&control),
-            secret_withdrawn_at: control.secret_withdrawn_at(&self.files.region),
+            losses: control.loss_record(&self.files.region),
             is_partial: self.folder.is_incomplete(),
             missing_period: self.folder.reached.missing_period(&self.folder.recorded()),
         };
@@ -225,14 +224,14 @@ impl Keeper {
         let is_stamped = snapshot.header.signing_key_id.is_some();
 
         // Only the merged files have changes that the cluster has lost. The next store must find them there too.
-        let has_lost_changes = !self.folder.reached.lost.items().is_empty();
+        let has_lost_changes =
+            !self.folder.reached.lost.items(&self.source.control.state(), &self.files.region).is_empty();
         let settled = if has_lost_changes { survey.without_merges() } else { survey.clone() };
         let removable = settled.removable(file, taken_at, is_stamped);
-        let covered = settled.covered(file).filter(|it| it.file.kind != Kind::Restored);
-        let covered = Coverage { files: covered.map(|it| (self.files.name(it.file), it.bytes)).collect(), positions };
         snapshot.header = self.marked(snapshot.header);
-        let snapshot = snapshot.covering(covered, self.lacking(&survey));
-        let written = self.write_full(file, snapshot).and_then(|bytes| {
+        let written = self.covered(&settled, file).and_then(|covered| {
+            let snapshot = snapshot.covering(Coverage { positions, ..covered }, self.lacking(&survey));
+            let bytes = self.write_full(file, snapshot)?;
             self.source.history.record(taken_at)?;
             Ok(Full { file, bytes, made: Instant::now() })
         });
@@ -344,7 +343,7 @@ impl Keeper {
         Ok(opened)
     }
 
-    /// Names a new generation, and notes for its headers which ones it follows and succeeds.
+    /// Names a new generation, and records for its headers which ones it follows and succeeds.
     fn next_generation(&mut self, survey: &Survey) -> anyhow::Result<Generation> {
         let ended = self.folder.health.borrow().generation.map(|generation| generation.id);
         self.succeeds = ended.or(self.folder.ledger().last_ended()?).unwrap_or_default();
@@ -437,6 +436,18 @@ impl Keeper {
     fn lacking(&self, survey: &Survey) -> Option<Lacking> {
         let newest = survey.lacking().into_iter().rev().take(LACKING_MAX);
         self.folder.config.self_restore.then(|| newest.map(|(generation, bytes)| (generation.id, bytes)).collect())
+    }
+
+    /// Returns the files before `full` whose contents the store has.
+    fn covered(&self, survey: &Survey, full: FolderFile) -> anyhow::Result<Coverage> {
+        let mut coverage = Coverage::default();
+        for entry in survey.covered(full).filter(|entry| entry.file.kind != Kind::Restored) {
+            let name = self.files.name(entry.file);
+            let receipts = self.folder.ledger().receipts(&self.files, entry.file)?;
+            coverage.receipts.extend(receipts.into_iter().map(|receipt| (name.clone(), receipt)));
+            coverage.files.push((name, entry.bytes));
+        }
+        Ok(coverage)
     }
 
     /// Returns the length of the file.

@@ -5,8 +5,7 @@
 
 use super::survey::{self, Standing, Survey};
 use crate::node::backups::ledger::Ledger;
-use crate::node::backups::receipt::Contents;
-use kms_backup::{FolderFile, RegionFiles};
+use kms_backup::{Contents, FolderFile, RegionFiles, matches_receipts};
 use std::io::ErrorKind;
 
 /// Removes those of the `old` files whose contents the store has now. `open` is the file to which the node is appending.
@@ -25,7 +24,9 @@ pub(super) fn prune(
         for entry in pair {
             is_proven &= match entry.standing {
                 Standing::Written => survey::contents(files, ledger, entry.file)? == Contents::Same,
-                Standing::Merged(_) => true,
+                Standing::Merged(_) => {
+                    matches_receipts(&files.path(entry.file), entry.file.kind, &ledger.receipts(files, entry.file)?)?
+                }
                 Standing::Lacking => false,
             };
         }
@@ -34,7 +35,7 @@ pub(super) fn prune(
             if !is_proven {
                 tracing::warn!(
                     file = files.name(entry.file),
-                    "an old backup file stays, because it is not as this node wrote it"
+                    "an old backup file stays, because it is not as this node wrote or merged it"
                 );
             } else if let Err(error) = std::fs::remove_file(files.path(entry.file))
                 && error.kind() != ErrorKind::NotFound
@@ -50,8 +51,8 @@ pub(super) fn prune(
 mod tests {
     use super::*;
     use crate::node::backups::ledger::{receipt_row, reported_row};
-    use crate::node::backups::receipt::Receipt;
     use kms_backup::{Generation, Kind, Position};
+    use kms_core::recovery::backup::{Coverage, Receipt};
     use kms_store::MemoryStore;
     use kms_types::{ClusterId, RegionName};
     use std::sync::Arc;
@@ -63,15 +64,19 @@ mod tests {
         [position.encode(), records.into()].concat()
     }
 
+    fn files_in(directory: &tempfile::TempDir) -> RegionFiles {
+        RegionFiles {
+            directory: directory.path().to_owned(),
+            cluster_id: ClusterId::parse("prod").unwrap(),
+            region: RegionName::parse("eu-west-1").unwrap(),
+        }
+    }
+
     /// Lets a store write the files with the number 1, and puts one more file into the folder. Then asks for the removal of all,
     /// with a batch number beyond all of them. Returns whether that one file has stayed.
     fn stays(number: u64, kind: Kind, records: &str) -> bool {
         let directory = tempfile::tempdir().unwrap();
-        let files = RegionFiles {
-            directory: directory.path().to_owned(),
-            cluster_id: ClusterId::parse("prod").unwrap(),
-            region: RegionName::parse("eu-west-1").unwrap(),
-        };
+        let files = files_in(&directory);
         let file = |number, kind| FolderFile { generation: GENERATION, number, kind };
 
         let ledger = Ledger(Arc::new(MemoryStore::default()));
@@ -87,6 +92,28 @@ mod tests {
         std::fs::write(&path, bytes(records)).unwrap();
         prune(&files, &ledger, Some(file(3, Kind::Changes)), &files.list().unwrap()).unwrap();
         path.exists()
+    }
+
+    #[test]
+    fn a_file_stays_if_another_one_of_its_name_was_merged() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = files_in(&directory);
+        let file = FolderFile { generation: GENERATION, number: 1, kind: Kind::Changes };
+
+        let ledger = Ledger(Arc::new(MemoryStore::default()));
+        let receipt = Receipt::default().after(&bytes("own record"));
+        let merged = Coverage {
+            files: vec![(files.name(file), receipt.length)],
+            receipts: vec![(files.name(file), receipt)],
+            positions: Vec::new(),
+        };
+        ledger.add_merged(&merged, Default::default()).unwrap();
+
+        for (records, stays) in [("its record", true), ("short", true), ("own record", false)] {
+            std::fs::write(files.path(file), bytes(records)).unwrap();
+            prune(&files, &ledger, None, &[file]).unwrap();
+            assert_eq!(files.path(file).exists(), stays, "{records}");
+        }
     }
 
     #[test]

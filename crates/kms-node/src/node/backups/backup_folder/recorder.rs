@@ -3,12 +3,11 @@
 use super::BackupFolder;
 use super::changes_file::Appender;
 use crate::node::backups::ledger::{batches_key, receipt_row};
-use crate::node::backups::receipt::Receipt;
 use crate::node::process::system::SystemEntropy;
 use crate::signatures::RegionSigner;
 use kms_backup::FolderFile;
 use kms_core::control::ControlChange;
-use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::backup::{KeyBackup, Receipt, SharedBackup};
 use kms_core::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_crypto::{BackupSealer, KeyMaterial};
 use kms_proto::control_codec;

@@ -83,11 +83,6 @@ impl Pass<'_> {
         let reader = FolderReader { files: self.files, opening, is_own, progress: self.progress, reads_covered: false };
         let listed: Vec<_> = survey.0.iter().map(|entry| entry.file).collect();
         let folder = reader.read(&listed, |file| wanted.contains(&file.generation))?;
-        if self.is_certain {
-            for (_, signed) in &folder.signatures {
-                self.lost.add_withdrawal(&signed.header, &source.control.state())?;
-            }
-        }
 
         let is_partial = folder.is_partial(|_| true);
         let problems = folder.damage.into_iter().chain(folder.locked.into_iter().map(|(_, why)| why)).collect();
@@ -131,7 +126,8 @@ impl Pass<'_> {
                         let agreed = restore.plan_shared(part).iter().map(|it| it.item.to_string()).collect();
                         let items = restore.restore_shared(part, &agreed).await?;
                         let lost = items.iter().filter(|restored| restored.fate == SharedFate::Lost);
-                        self.lost.add(lost.map(|restored| restored.item.to_string()))?;
+                        let names = lost.map(|restored| restored.item.to_string()).collect();
+                        self.lost.add(&self.source.control, &self.files.region, names).await?;
                         items.iter().for_each(|item| outcome.add_item(item));
                     }
                 }
@@ -164,6 +160,12 @@ impl Pass<'_> {
                         }
                     }
                 }
+            }
+        }
+
+        if self.is_certain {
+            for record in &backup.losses {
+                self.lost.restore(&self.source.control, &self.files.region, record).await?;
             }
         }
         Ok(())

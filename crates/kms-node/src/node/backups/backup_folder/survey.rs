@@ -1,8 +1,7 @@
 //! Compares the files in the folder with the [`Ledger`]. It reads names, sizes, and the beginning and end of files.
 
 use crate::node::backups::ledger::Ledger;
-use crate::node::backups::receipt::Contents;
-use kms_backup::{FolderFile, Generation, Kind, Position, ReadError, RegionFiles, read_header};
+use kms_backup::{Contents, FolderFile, Generation, Kind, Position, ReadError, RegionFiles, read_header};
 use kms_proto::backup_codec::BackupHeader;
 use kms_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,7 +128,7 @@ pub(super) fn contents(files: &RegionFiles, ledger: &Ledger, file: FolderFile) -
         return Ok(Contents::Same);
     }
     match ledger.receipt(file)? {
-        Some(receipt) => Ok(receipt.compare(&files.path(file), file.kind)?),
+        Some(receipt) => Ok(Contents::of(&files.path(file), file.kind, receipt)?),
         None => Ok(Contents::Other),
     }
 }
