@@ -134,4 +134,9 @@ async fn revocations_that_only_the_late_region_has_reach_the_others_and_its_audi
         cluster.cli(&search).await.stdout.contains("ChangePrincipals").then_some(())
     })
     .await;
+
+    let status = cluster.cli(&["status"]).await;
+    assert!(status.code == 69 && status.stdout.contains("/joiner"), "{status:?}");
+    drop(cluster.cli(&["region", "stop-waiting", AP, "--yes"]).await.done());
+    cluster.until_settled().await;
 }

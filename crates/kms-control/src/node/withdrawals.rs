@@ -3,7 +3,7 @@
 //! The node keeps its state until they are committed. After a crash it therefore finds the rest again.
 
 use super::Inner;
-use kms_core::control::ControlOutcome;
+use kms_core::control::{ControlBody, ControlOutcome, LossRecord, LostItems, RecoveryBody};
 use kms_core::recovery::restore::LostChanges;
 use kms_types::RegionName;
 use std::collections::BTreeSet;
@@ -11,9 +11,16 @@ use std::collections::BTreeSet;
 /// Most items that one line of the log names.
 const NAMED_MAX: usize = 100;
 
-/// Proposes the withdrawals, and logs what stays lost. Returns the index of the last one that took effect, or 0 without
+/// Proposes the withdrawals, and reports what stays lost. Returns the index of the last command that took effect, or 0 without
 /// one. Returns `None` if the leader stops answering.
-pub(super) async fn send(inner: &Inner, leader: &RegionName, lost: LostChanges) -> Option<u64> {
+///
+/// `on_record` is what the leader has of this Region's lost items; `None` if its format level has no such list.
+pub(super) async fn send(
+    inner: &Inner,
+    leader: &RegionName,
+    lost: LostChanges,
+    on_record: Option<LostItems>,
+) -> Option<u64> {
     if let Some(body) = lost.begin {
         inner.propose_once(leader, body).await?;
     }
@@ -23,13 +30,17 @@ pub(super) async fn send(inner: &Inner, leader: &RegionName, lost: LostChanges) 
         // A large return must not end the wait of `catch_up`.
         inner.filled.note();
         match inner.propose_once(leader, body).await? {
-            (ControlOutcome::Refused(refusal), _) => drop(to_repeat.insert(format!("{item} ({refusal})"))),
+            (ControlOutcome::Refused(refusal), _) => {
+                tracing::warn!(%item, %refusal, "the control log has refused a withdrawal");
+                to_repeat.insert(item.to_string());
+            }
             (_, index) => {
                 last = index;
                 returned.insert(item.to_string());
             }
         }
     }
+
     if !returned.is_empty() {
         tracing::warn!(
             count = returned.len(),
@@ -37,12 +48,17 @@ pub(super) async fn send(inner: &Inner, leader: &RegionName, lost: LostChanges) 
             "withdrawals were returned to the control log"
         );
     }
-    if !to_repeat.is_empty() {
-        tracing::error!(
-            count = to_repeat.len(),
-            items = named(&to_repeat),
-            "changes of these items are lost; repeat them"
-        );
+    if to_repeat.is_empty() {
+        return Some(last);
+    }
+
+    tracing::error!(count = to_repeat.len(), items = named(&to_repeat), "changes of these items are lost; repeat them");
+    if let Some(mut lost_items) = on_record {
+        lost_items.add(to_repeat);
+        let report = RecoveryBody::ReportLosses(Box::new(LossRecord { lost_items, ..LossRecord::default() }));
+        if let (ControlOutcome::Done, index) = inner.propose_once(leader, ControlBody::Recovery(report)).await? {
+            last = index;
+        }
     }
     Some(last)
 }
