@@ -19,11 +19,9 @@ from .guest import HOSTS, Guest, add_addresses, running
 from .machine import PATIENCE_SECONDS
 
 # More changes than the snapshot lacks, so that the resumed node reaches every batch number that it has used before.
-FURTHER_CHANGES = 8
+FURTHER_CHANGES = 10
 # Each start writes a full backup, and a node keeps two of them.
 RESTARTS = 2
-# A Region reports its position to the control log every second. No command shows that it has done so.
-REPORT_SECONDS = 5
 
 
 def status(guest: Guest) -> subprocess.CompletedProcess[str]:
@@ -38,16 +36,36 @@ def wait_until_healthy(guest: Guest) -> None:
         time.sleep(1)
 
 
-def findings() -> set[str]:
+def metrics() -> str:
     with urllib.request.urlopen(f"http://{HOSTS[US]}:{OPERATIONS_PORT}/metrics", timeout=DEADLINE_SECONDS) as page:
-        return set(re.findall(r'meridian_finding\{finding="(.*)"\} 1', page.read().decode()))
+        return page.read().decode()
+
+
+def findings() -> set[str]:
+    return set(re.findall(r'meridian_finding\{finding="(.*)"\} 1', metrics()))
+
+
+def applied_index() -> float:
+    return float(re.findall(r"^meridian_raft_applied_index (.*)$", metrics(), re.MULTILINE)[0])
+
+
+def change(guest: Guest, key: str) -> None:
+    guest.cluster.kms(US).tag_resource(KeyId=key, Tags=[{"TagKey": "change", "TagValue": os.urandom(8).hex()}])
+
+
+def wait_for_report(guest: Guest, key: str) -> None:
+    """Waits until the control log knows of the changes so far. The first report may have begun before them."""
+    for _ in range(2):
+        index = applied_index()
+        change(guest, key)
+        eventually("the Region reports its position", lambda index=index: applied_index() > index, PATIENCE_SECONDS)
 
 
 def change_after_a_snapshot(guest: Guest) -> tuple[Grantee, Ciphertext]:
     """Takes a snapshot. After the next full backup, revokes a grant and creates a key."""
     wait_until_healthy(guest)
     grantee = Grantee(guest.cluster, US)
-    time.sleep(REPORT_SECONDS)
+    wait_for_report(guest, grantee.kept.key)
     guest.save_snapshot()
 
     # The file of changes that is open in the snapshot gets no further change, so its length reveals nothing.
@@ -55,7 +73,7 @@ def change_after_a_snapshot(guest: Guest) -> tuple[Grantee, Ciphertext]:
     wait_until_healthy(guest)
     ciphertext = Ciphertext(guest.cluster.kms(US))
     grantee.revoke(guest.cluster)
-    time.sleep(REPORT_SECONDS)
+    wait_for_report(guest, grantee.kept.key)
     return grantee, ciphertext
 
 
@@ -63,7 +81,7 @@ def make_further_changes(guest: Guest, key: str) -> None:
     kms = guest.cluster.kms(US)
     eventually("the Region serves the key", lambda: kms.describe_key(KeyId=key))
     for _ in range(FURTHER_CHANGES):
-        kms.tag_resource(KeyId=key, Tags=[{"TagKey": "change", "TagValue": os.urandom(8).hex()}])
+        change(guest, key)
 
 
 def check_merge(regions: int) -> None:
@@ -105,7 +123,7 @@ def a_region_whose_folder_went_back_stays_incomplete() -> None:
                 if restarts:
                     guest.restart()
                 make_further_changes(guest, grantee.kept.key)
-                time.sleep(REPORT_SECONDS)
+                wait_for_report(guest, grantee.kept.key)
 
                 report = status(guest)
                 holds("incomplete" in findings(), f"the Region has forgotten its loss\n{report.stdout}")
@@ -116,10 +134,34 @@ def a_region_whose_folder_went_back_stays_incomplete() -> None:
         refused("NotFoundException", None, guest.cluster.kms(US).describe_key, KeyId=lost.key)
 
 
+def a_bucket_returns_what_the_node_has_overwritten() -> None:
+    with running(BINARY, regions=1) as guest:
+        bucket = guest.machine.work / "bucket"
+        wait_until_healthy(guest)
+        grantee = Grantee(guest.cluster, US)
+        guest.save_snapshot()
+        ciphertext = Ciphertext(guest.cluster.kms(US))
+        grantee.revoke(guest.cluster)
+        guest.copy_to(bucket)
+
+        # The node makes its open file longer than the bucket's, and its next full backup covers that name.
+        guest.load_snapshot(keeps_folder=False)
+        make_further_changes(guest, grantee.kept.key)
+        guest.restart()
+        wait_until_healthy(guest)
+        guest.copy_to(bucket)
+
+        identity = guest.machine.work / "keys/identity.key"
+        guest.cluster.run("restore", str(bucket), "--identity", str(identity), "--to", US, "--yes")
+        ciphertext.check(guest.cluster.kms(US))
+        grantee.check_revoked(guest.cluster)
+
+
 SEQUENCES = {
     "one_region": a_single_region_merges_its_later_files,
     "three_regions": one_of_three_regions_merges_its_later_files,
     "folder_inside": a_region_whose_folder_went_back_stays_incomplete,
+    "bucket": a_bucket_returns_what_the_node_has_overwritten,
 }
 
 if len(sys.argv) < 2 or set(sys.argv[2:]) - set(SEQUENCES):

@@ -1,5 +1,6 @@
 """A cluster from `meridian init` whose first Region runs in a virtual machine."""
 
+import base64
 import re
 import tempfile
 from collections.abc import Iterator
@@ -42,6 +43,15 @@ class Guest:
     def files(self) -> list[str]:
         """Returns the names of the finished files in the backup folder, oldest first."""
         return sorted(name for name in self.machine.run(f"ls {self.folder}").split() if ".part-" not in name)
+
+    def copy_to(self, bucket: Path) -> None:
+        """Copies the files of the folder whose names a directory of the host does not have yet."""
+        bucket.mkdir(exist_ok=True)
+        self._signal("STOP")
+        for name in self.files():
+            if not (bucket / name).exists():
+                (bucket / name).write_bytes(base64.b64decode(self.machine.run(f"base64 {self.folder / name}")))
+        self._signal("CONT")
 
     def generations(self) -> set[str]:
         return {name.split(".")[2] for name in self.files()}
