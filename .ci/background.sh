@@ -14,10 +14,12 @@ start_job() {
   running[$1]=$!
 }
 
+is_started() { [ -n "${running[$1]:-}" ]; }
+
 # Waits for a job, if it was started. Prints its output, and returns its exit code.
 await_job() {
   local code=0 started=$SECONDS
-  [ -n "${running[$1]:-}" ] || return 0
+  is_started "$1" || return 0
   wait "${running[$1]}" || code=$?
 
   cat "$WORK/$1.log"

@@ -1,7 +1,7 @@
 """Runs the scripts of `clients` and `acceptance`: `python -m run_scripts MERIDIAN [SCRIPT...]`.
 
-One script runs on each core. Those that share a development cluster run in turn. No script begins after one has
-failed. `MERIDIAN_RECORDINGS` is the directory for recording all answers.
+Scripts often wait, so one more runs than there are cores. Those that share a development cluster run in turn. No script
+begins after one has failed. `MERIDIAN_RECORDINGS` is the directory for recording all answers.
 """
 
 import os
@@ -127,7 +127,7 @@ def main():
     own = [script for script in scripts if script not in shared and script not in TIMED]
     known = {"MERIDIAN": binary}
 
-    with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+    with ThreadPoolExecutor(len(os.sched_getaffinity(0)) + 1) as pool:
         runs = [pool.submit(run_on_shared_cluster, shared, binary, failed)]
         runs += [pool.submit(run_in_turn, [script], known, failed) for script in own]
         for run in runs:

@@ -11,7 +11,7 @@ step_clients() {
   type softhsm2-util pkcs11-tool >/dev/null 2>&1 ||
     { apt-get update -qq && apt-get install -y -qq --no-install-recommends softhsm2 opensc; }
   PATH=$PATH:$(realpath -m "$WORK/grpcurl/bin")
-  cargo build
+  debug_binary
   rm -rf "$WORK/recordings/clients"
   MERIDIAN_MODEL=$WORK/model MERIDIAN_RECORDINGS=$WORK/recordings/clients \
     MERIDIAN_PROMTOOL=$WORK/prometheus/usr/bin/promtool MERIDIAN_RCLONE=$WORK/rclone/usr/bin/rclone \
@@ -42,7 +42,8 @@ step_console() {
   NODE_PATH=/usr/share/nodejs /usr/bin/eslint --format unix --no-eslintrc \
     --config crates/kms-console/eslintrc.json "$script"
   /usr/bin/tsc --allowJs --checkJs --noEmit --strict --target es2020 --lib es2020,dom,dom.iterable "$script"
-  cargo build
+  debug_binary
+  if is_ahead restores; then start_job restores restores; fi
   python -m acceptance.console "$TARGET/debug/meridian"
   python -m acceptance.console.demo "$TARGET/debug/meridian"
 }

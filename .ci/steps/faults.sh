@@ -4,7 +4,8 @@
 # Runs the power cuts and the shorter tests of the step chaos, with fewer rounds.
 # Run it after a change of Raft, the store, backups or the audit log. Needs FUSE.
 step_faults() {
-  cargo build
+  debug_binary
+  if is_ahead simulations; then start_job simulations when_idle simulations; fi
   MERIDIAN_ROUNDS=30 fault_suite debug power_cut --skip the_cleaner
   MERIDIAN_ROUNDS=10 fault_suite debug power_cut the_cleaner
   MERIDIAN_ROUNDS=20 fault_suite debug chaos durability::
@@ -33,9 +34,13 @@ fault_suite() {
 # control log that goes back.
 # Run it after a change of Raft, the store, backups or the audit log.
 step_restores() {
+  if is_started restores; then await_job restores; else restores; fi
+}
+
+restores() {
   python_environment
   python -m unittest disasters.test_ledger
-  cargo build
+  debug_binary
   python -m disasters "$TARGET/debug/meridian" --seeds 1-2 --disasters 2 \
     --only lost_disk --only lost_machine --only older_copy --only older_machine
   python -m disasters "$TARGET/debug/meridian" --seeds 5 --disasters 1 --only restored_cluster

@@ -6,13 +6,25 @@ readonly CARGO_FUZZ=cargo-fuzz@0.13.2
 # Runs `cargo test --workspace`, the command of the README, and checks that it shares the binary's build.
 # Run it after any change.
 step_test() {
-  if includes clients; then start_job tools client_tools; fi
+  start_job tools install_ahead
   build_once
   await_job tools
 
-  if includes slow; then start_job build when_idle build_slow_tests; fi
+  if is_ahead slow; then start_job build when_idle build_slow_tests; fi
   recorded_tests test
   await_job build
+}
+
+# Installs tools for later steps while the compiler runs.
+install_ahead() {
+  if is_ahead clients; then client_tools; fi
+  if is_ahead console; then browser; fi
+}
+
+# Builds the debug binary once in a run. Another call of Cargo would wait for a job's lock.
+debug_binary() {
+  [ -n "${has_debug_binary:-}" ] || cargo build
+  has_debug_binary=1
 }
 
 # Builds the binary and the tests. Cargo has other reasons than features to compile a library again, so this compares the files.
@@ -28,19 +40,15 @@ build_once() {
 # Runs Cargo, and prints the files of the libraries that it has built or reused.
 libraries_of() { cargo "$@" --message-format json-render-diagnostics | grep -oE 'deps/[^/"]+\.(rlib|so)' | sort -u; }
 
-# Runs the other end-to-end tests, whole Raft clusters on a paused clock, 1,000 seeds, and the
-# explorations at their full depth.
+# Runs the other end-to-end tests, and whole Raft clusters on a paused clock.
 # Run it after a change of a node or a command.
 step_slow() {
   build_slow_tests
   raft_tests
 
-  # The end-to-end tests mostly wait for their clusters, and the simulations do not depend on the clock.
-  start_job simulations when_idle simulations
-  start_job ahead when_idle compile_ahead
-  recorded_tests slow --features slow --test e2e
-  await_job simulations
-  await_job ahead
+  if is_ahead lint; then start_job ahead when_idle compile_ahead; fi
+  # A test waits for its cluster about a third of the time.
+  recorded_tests slow --features slow --test e2e -- --test-threads=$(($(nproc) + 1))
 }
 
 # Runs `cargo test`, and records the answers for the step conformance: recorded_tests NAME ARGUMENT...
@@ -53,10 +61,16 @@ recorded_tests() {
 
 raft_tests() { cargo test --workspace --features kms-control/paused-clock --test raft "$@"; }
 
+# Runs 1,000 seeds of the simulation, and the explorations at their full depth.
+# Run it after a change of kms-core.
+step_simulations() {
+  if is_started simulations; then await_job simulations; else simulations; fi
+}
+
 simulations() { MERIDIAN_SEEDS=1000 MERIDIAN_DEPTH=7 cargo test --workspace --test suite -- seeds:: explore::; }
 
 build_slow_tests() {
-  cargo build
+  debug_binary
   cargo test --workspace --test suite --no-run
   cargo test --workspace --features slow --test e2e --no-run
   raft_tests --no-run
@@ -64,8 +78,8 @@ build_slow_tests() {
 
 # Compiles for later steps, which then find their work done.
 compile_ahead() {
-  if includes faults; then cargo test --workspace --features slow --test chaos --test power_cut --no-run; fi
-  if includes lint; then lint_rust; fi
+  if is_ahead faults; then cargo test --workspace --features slow --test chaos --test power_cut --no-run; fi
+  lint_rust
 }
 
 # Runs the simulation with MERIDIAN_SEEDS (20000) seeds.

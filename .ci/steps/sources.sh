@@ -23,6 +23,7 @@ step_lint() {
   shellcheck .ci/{run,portable} .ci/*.sh .ci/steps/*.sh examples/container/app.sh deploy/{libraries,release,wheel} \
     deploy/debian/{build,postinst,prerm,postrm} deploy/compose/{env,meridian,mirror-setup,operator,setup} \
     deploy/helm/meridian/files/copy-to-bucket
+  await_job ahead
   lint_rust
   python_environment
   "$WORK/venv/bin/ruff" check --no-cache .ci deploy examples tests

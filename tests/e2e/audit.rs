@@ -155,6 +155,8 @@ async fn synchronised(cluster: &Cluster, count: usize) {
 #[tokio::test]
 async fn records_of_shared_changes_have_their_control_log_index() {
     let mut cluster = Cluster::start();
+    // A proposal that an election interrupts has no certain index, so a busy machine must not cause one.
+    cluster.set_raft(&[("election_timeout_min_ms", 3_000), ("election_timeout_max_ms", 4_000)]).await;
     let (us, eu) = (cluster.direct(US), cluster.direct(EU));
     let shared = keys::create_primary(&us).await;
     let single = keys::create(&us).await;

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 /// Longest wait of [`eventually`]: far more than anything takes on a machine that is busy with other tests.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Pause between two checks.
-const PAUSE: Duration = Duration::from_millis(20);
+/// Bounds of the pause between two checks. It is as long as the check, so that a polled command leaves the nodes their core.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Polls until the condition returns a value.
 ///
@@ -26,10 +27,11 @@ pub async fn eventually_within<T, F: Future<Output = Option<T>>>(
 ) -> T {
     let started = Instant::now();
     loop {
+        let checked = Instant::now();
         if let Some(value) = condition().await {
             return value;
         }
         assert!(started.elapsed() < deadline, "not within {deadline:?}: {what}");
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(checked.elapsed().clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
