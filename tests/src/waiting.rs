@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 /// Longest wait of [`eventually`]: far more than anything takes on a machine that is busy with other tests.
 const DEADLINE: Duration = Duration::from_secs(60);
-/// Bounds of the pause between two checks. It is as long as the check, so that a polled command leaves the nodes their core.
+/// Bounds of the pause between two checks. A slow check gets a longer pause, so that polling does not starve the nodes.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 

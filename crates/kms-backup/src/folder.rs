@@ -104,7 +104,7 @@ enum Content {
 struct Covered {
     bytes: u64,
     receipts: Vec<Receipt>,
-    /// The signing key for whose files that counts, or `None` for all.
+    /// The file is covered only if this key has signed it. `None` if the full backup's signature is already verified.
     signer: Option<[u8; 32]>,
 }
 

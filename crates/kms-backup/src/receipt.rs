@@ -48,7 +48,7 @@ impl Contents {
 }
 
 /// Returns whether a file is one of those that were written or merged under its name. Versions before 1.0 kept no receipts,
-/// so without any the name has to do.
+/// so a file without receipts matches.
 ///
 /// # Errors
 /// Fails when the file system does.

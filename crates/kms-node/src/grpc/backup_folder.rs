@@ -116,9 +116,8 @@ impl BackupFolderService {
         let part = is_awaited.then(|| "the Region's part of the lost cluster".to_owned());
         let mut all: Vec<String> =
             part.into_iter().chain(period).chain(files.map(|it| format!("generation {it}"))).collect();
-        all.extend(
-            self.handles.backups.reached.lost.items(&self.handles.control.state(), self.handles.service.region()),
-        );
+        let control = self.handles.control.state();
+        all.extend(self.handles.backups.reached.lost.items(&control, self.handles.service.region()));
         let unknown = || vec!["changes of which the cluster has no record".to_owned()];
         Elements::new().texts(Member::ACCEPTED_LOSSES, if all.is_empty() { unknown() } else { all })
     }

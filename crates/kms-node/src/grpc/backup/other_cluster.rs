@@ -37,14 +37,7 @@ impl Withheld {
 
         handles.service.published().read(|regional, control| {
             let own = OwnKeys { regional, control };
-            if request.second_cluster {
-                withheld.has_own_items =
-                    content.shared.iter().any(|part| part.shares_principal_with(control.identities()))
-                        || content
-                            .removals
-                            .iter()
-                            .any(|(removal, _)| matches!(removal, Removal::Key(key_id) if own.has(key_id)));
-            }
+            withheld.has_own_items = request.second_cluster && has_principal_or_destruction(content, own);
             content.removals.retain(|(removal, _)| !own.is_hit_by(removal));
 
             for (place, mut offered) in std::mem::take(&mut content.keys).into_iter().enumerate() {
@@ -85,6 +78,13 @@ impl Withheld {
         }
         response
     }
+}
+
+/// Returns whether a request has one of this cluster's users or roles, or the destruction of one of its keys.
+fn has_principal_or_destruction(content: &Content, own: OwnKeys<'_>) -> bool {
+    let is_own_key = |removal: &Removal| matches!(removal, Removal::Key(key_id) if own.has(key_id));
+    content.shared.iter().any(|part| part.shares_principal_with(own.control.identities()))
+        || content.removals.iter().any(|(removal, _)| is_own_key(removal))
 }
 
 /// Returns whether the backup has another history than this cluster. Refuses such a backup unless the operator has asked for it.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 
 const ITEMS_KEY: &[u8] = b"backup/lost-changes";
-/// Represents a loss record while the control log cannot take one.
+/// The item that `status` shows for a backup's loss record below format level 11, where the control log cannot store one.
 const LATER_RECORD: &str = "any later change of the principals file or the backup recipient";
 
 /// The list of one store.

@@ -59,7 +59,7 @@ struct Keeper {
     inspector: Inspector,
     shutdown: CancellationToken,
     runtime: Handle,
-    /// Those of the last check. They are read before the state, which may have become complete since.
+    /// The facts at the last check. They are read before the state, which may have become complete since.
     facts: Facts,
     /// [`BackupHeader::follows`] of the next file.
     follows: u64,
@@ -69,7 +69,7 @@ struct Keeper {
     full: Option<Full>,
 }
 
-/// What must be up to date in the newest files, although no record of a change has it.
+/// What only headers and full backups record. A change of these facts needs new files.
 #[derive(Default, PartialEq, Eq)]
 struct Facts {
     authorities: Vec<u64>,
