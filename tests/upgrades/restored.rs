@@ -2,11 +2,13 @@
 
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
-use meridian_tests::{EU, REGIONS, US, eventually, keys};
+use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
 use std::path::Path;
 
 /// The first format level whose version writes backup folders.
 pub(crate) const FOLDERS_FROM: u64 = 7;
+/// The first format level whose backups name all Regions of their cluster.
+const REGIONS_FROM: u64 = 10;
 /// In the order of their restores. The primary Region is last, so that its restore moves the key.
 const HOLDERS: [&str; 2] = [EU, US];
 const TEXT: &[u8] = b"of a lost cluster";
@@ -36,6 +38,10 @@ impl Restored {
             // The cluster is in use, and older than the lost one.
             drop(folder.restore(cluster, &["--to", region, "--yes", "--new-cluster", "--second-cluster"]).await.done());
         }
+
+        // The third Region has no backup, so it waits until an operator gives its part up.
+        let given_up = cluster.cli(&["region", "stop-waiting", AP, "--yes", "--output", "json"]).await.done().json();
+        assert_eq!(given_up["waited"], level(cluster).await >= REGIONS_FROM);
         Some(restored)
     }
 
