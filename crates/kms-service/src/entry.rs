@@ -2,7 +2,7 @@
 
 use kms_core::control::KeySet;
 use kms_core::recovery::set_aside;
-use kms_core::regional::KeyRecord;
+use kms_core::regional::{KeyRecord, LocalMaterial};
 use kms_core::{RotationSchedule, state_matrix};
 use kms_policy::{DocumentKind, KeyFacts, MultiRegionKeyType, PolicyDocument};
 use kms_types::{
@@ -31,6 +31,8 @@ pub struct KeyEntry {
     /// The part that changes without a new entry.
     pub(crate) live: Arc<Live>,
     state: KeyState,
+    /// The time by which expiries are judged. Each expiry publishes a new entry.
+    as_of: Timestamp,
     /// Whether requests may use the key; see [`set_aside::is_held`].
     pub is_held: bool,
 }
@@ -70,13 +72,18 @@ impl KeyEntry {
         live: Arc<Live>,
     ) -> Self {
         let is_held = set_aside::is_held(&home.region, set.as_deref(), &record);
-        Self { home, is_held, state: record.state(), record, set, policy, aliases, live }
+        Self { home, is_held, state: record.state(), as_of: Timestamp::default(), record, set, policy, aliases, live }
     }
 
     /// Returns the entry with its key state at a time; see [`KeyRecord::state_at`].
     #[must_use]
     pub(crate) fn at(self, time: Timestamp) -> Self {
-        Self { state: self.record.state_at(time), ..self }
+        Self { state: self.record.state_at(time), as_of: time, ..self }
+    }
+
+    /// Returns whether a version has expired. Callers then see it as deleted, although its destruction follows later or is held.
+    pub(crate) fn has_expired(&self, version: &LocalMaterial) -> bool {
+        version.expires_at().is_some_and(|at| at <= self.as_of)
     }
 
     /// Returns the entry of a key whose store has yet to apply an order to disable it.

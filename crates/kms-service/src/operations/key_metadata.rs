@@ -1,7 +1,7 @@
 //! `KeyMetadata`: the description of a key in the responses of DescribeKey, CreateKey and ReplicateKey.
 
 use crate::KeyEntry;
-use kms_core::regional::{KeyRecord, Lifecycle, LocalMaterial};
+use kms_core::regional::{Lifecycle, LocalMaterial};
 use kms_types::{
     AccountId, ExpirationModel, KeyArn, KeyMaterialId, KeySpec, KeyState, KeyUsage, Origin, RegionName, Timestamp,
 };
@@ -52,7 +52,7 @@ impl KeyMetadata {
             Lifecycle::PendingReplicaDeletion { window_days } => (None, Some(window_days)),
             Lifecycle::Creating | Lifecycle::Enabled | Lifecycle::Disabled => (None, None),
         };
-        let (expiration_model, valid_to) = expiration(record);
+        let (expiration_model, valid_to) = expiration(entry);
         Self {
             arn: entry.arn(),
             account: record.account,
@@ -78,11 +78,14 @@ impl KeyMetadata {
 
 /// Returns whether and when imported material expires. AWS returns this while the material is present. For keys with
 /// several materials of which some are missing AWS's behaviour is not verified; Meridian answers as if all were.
-fn expiration(record: &KeyRecord) -> (Option<ExpirationModel>, Option<Timestamp>) {
-    if record.origin != Origin::External || record.lacks_import() {
+fn expiration(entry: &KeyEntry) -> (Option<ExpirationModel>, Option<Timestamp>) {
+    let record = &entry.record;
+    let permanent = record.materials.iter().filter(|material| !material.is_pending());
+    let has_expired = permanent.clone().any(|material| entry.has_expired(material));
+    if record.origin != Origin::External || record.lacks_import() || has_expired {
         return (None, None);
     }
-    let permanent = record.materials.iter().filter(|material| !material.is_pending());
+
     match permanent.filter_map(LocalMaterial::expires_at).min() {
         Some(earliest) => (Some(ExpirationModel::KeyMaterialExpires), Some(earliest)),
         None => (Some(ExpirationModel::KeyMaterialDoesNotExpire), None),

@@ -190,9 +190,10 @@ fn imported(entry: &KeyEntry, id: &KeyMaterialId) -> Option<ImportedVersion> {
     }
     let here = entry.record.material(id);
     let import = here.and_then(|m| m.import.as_ref());
+    let unexpired = here.filter(|version| !entry.has_expired(version));
     Some(ImportedVersion {
-        is_imported: here.is_some_and(LocalMaterial::is_present),
+        is_imported: unexpired.is_some_and(LocalMaterial::is_present),
         description: import.map(|import| import.description.clone()).unwrap_or_default(),
-        valid_to: here.and_then(LocalMaterial::expires_at),
+        valid_to: unexpired.and_then(LocalMaterial::expires_at),
     })
 }

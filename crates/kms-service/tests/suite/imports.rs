@@ -435,6 +435,26 @@ async fn metadata_has_the_expiration_of_present_material() {
 }
 
 #[tokio::test]
+async fn expired_material_looks_the_same_before_and_after_its_destruction() {
+    let cluster = Cluster::new(&[HERE]);
+    let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
+    let door = cluster.door(HERE, &key_id).await;
+    let valid_to = Some(cluster.now().plus(DAY));
+    door.send(ImportKeyMaterialRequest { expiration_model: None, valid_to, ..door.request(&[7; 32]) }).await.unwrap();
+    let shown = async || (cluster.describe(HERE, &key_id).await.unwrap(), cluster.versions(HERE, &key_id).await);
+
+    cluster.advance(DAY);
+    cluster.regional(HERE).set_full(true);
+    cluster.at(HERE).do_what_is_due().await.unwrap_err();
+    let before = shown().await;
+    assert_eq!((before.0.key_state, stored(&cluster, &key_id)), (KeyState::PendingImport, 1));
+
+    cluster.regional(HERE).set_full(false);
+    cluster.settle().await;
+    assert_eq!((shown().await, stored(&cluster, &key_id)), (before, 0));
+}
+
+#[tokio::test]
 async fn new_material_waits_for_its_rotation() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
