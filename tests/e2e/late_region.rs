@@ -1,6 +1,7 @@
 //! A Region that returns after the others were restored from older copies takes their state, and loses no key material and
 //! no revocation.
 
+use crate::health::finds;
 use aws_sdk_kms::types::KeyState;
 use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
@@ -138,5 +139,29 @@ async fn revocations_that_only_the_late_region_has_reach_the_others_and_its_audi
     let status = cluster.cli(&["status"]).await;
     assert!(status.code == 69 && status.stdout.contains("/joiner"), "{status:?}");
     drop(cluster.cli(&["region", "stop-waiting", AP, "--yes"]).await.done());
+    cluster.until_settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_that_only_a_late_witness_has_is_a_finding() {
+    let mut cluster = Installed::start(&[US, EU], &[AP]).await;
+    drop(cluster.cli(&["identity", "user", "create", "leaver"]).await.done());
+    cluster.until_settled().await;
+    copy_others(&mut cluster).await;
+    drop(cluster.cli(&["identity", "user", "delete", "leaver"]).await.done());
+    eventually("every member has applied the deletion", || async {
+        let status = cluster.cli(&["status", "--output", "json"]).await.json();
+        let applied = |member: usize| status["regions"][member]["applied_index"].as_u64();
+        (applied(0)? == applied(1)? && applied(1)? == applied(2)?).then_some(())
+    })
+    .await;
+    assert!(cluster.stop(AP).success());
+    cluster.start_again(AP).await;
+    restore_others(&mut cluster).await;
+
+    cluster.start_again(AP).await;
+    assert!(finds(&cluster, "lost-changes").await.contains("/leaver"));
+    drop(cluster.cli(&["identity", "user", "delete", "leaver"]).await.done());
+    drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
     cluster.until_settled().await;
 }

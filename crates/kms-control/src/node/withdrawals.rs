@@ -53,7 +53,8 @@ pub(super) async fn send(
     }
 
     tracing::error!(count = to_repeat.len(), items = named(&to_repeat), "changes of these items are lost; repeat them");
-    if let Some(mut lost_items) = on_record {
+    if let Some(LostItems { accepted_at, .. }) = on_record {
+        let mut lost_items = LostItems { names: BTreeSet::new(), accepted_at };
         lost_items.add(to_repeat);
         let report = RecoveryBody::ReportLosses(Box::new(LossRecord { lost_items, ..LossRecord::default() }));
         if let (ControlOutcome::Done, index) = inner.propose_once(leader, ControlBody::Recovery(report)).await? {

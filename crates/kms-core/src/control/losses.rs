@@ -3,7 +3,7 @@
 //! The control log keeps it through a lost disk. The Region's backups have a copy, because the log can go back or be lost too.
 
 use super::fingerprints::{FINGERPRINT_BYTES_MAX, HISTORY_MAX};
-use super::{ControlState, FileKind, Fingerprints, FormatLevel, RegionEntry, SecretId};
+use super::{ControlState, FileKind, Fingerprints, FormatLevel, RegionEntry, RegionRole, SecretId};
 use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -48,6 +48,11 @@ pub struct LossRecord {
 }
 
 impl LossRecord {
+    /// Returns whether the record says nothing about files and secrets.
+    pub(super) fn has_only_items(&self) -> bool {
+        *self == Self { lost_items: self.lost_items.clone(), ..Self::default() }
+    }
+
     /// Returns whether a Region can have written the record. Nothing authenticates that of another cluster, and `status` prints it.
     pub(super) fn is_valid(&self) -> bool {
         let is_text = |text: &str, bytes_max: usize| text.len() <= bytes_max && !text.contains(char::is_control);
@@ -72,7 +77,7 @@ impl ControlState {
     pub fn lost_items(&self, region: &RegionName) -> LostItems {
         let accepted_at = self.region(region).and_then(|entry| entry.recovery.lost_items.accepted_at);
         let mut lost = LostItems { names: BTreeSet::new(), accepted_at };
-        lost.add(self.own_and_departed(region).flat_map(|entry| entry.recovery.lost_items.names.iter().cloned()));
+        lost.add(self.reported_by(region).flat_map(|entry| entry.recovery.lost_items.names.iter().cloned()));
         lost
     }
 
@@ -126,7 +131,7 @@ impl ControlState {
 
     /// Returns the entries that change when an operator accepts what a Region reports as lost.
     pub(super) fn after_acceptance(&self, region: &RegionName, at: Timestamp) -> Vec<RegionEntry> {
-        let mut entries: Vec<RegionEntry> = self.own_and_departed(region).cloned().collect();
+        let mut entries: Vec<RegionEntry> = self.reported_by(region).cloned().collect();
         for entry in &mut entries {
             let lost = &mut entry.recovery.lost_items;
             lost.names.clear();
@@ -135,8 +140,12 @@ impl ControlState {
         entries
     }
 
-    /// Returns the entries whose lost items a Region reports. The removal of a Region must not end the finding.
-    fn own_and_departed(&self, region: &RegionName) -> impl Iterator<Item = &RegionEntry> {
-        self.regions.values().map(AsRef::as_ref).filter(move |entry| entry.region == *region || entry.left_at.is_some())
+    /// Returns the entries whose lost items a Region reports. A witness or a removed Region has no backups and cannot accept a
+    /// loss, so every Region with keys reports its items.
+    fn reported_by(&self, region: &RegionName) -> impl Iterator<Item = &RegionEntry> {
+        let holds_keys = |entry: &RegionEntry| entry.role == RegionRole::Full && entry.left_at.is_none();
+        let is_reporter = self.region(region).is_some_and(|entry| entry.role == RegionRole::Full);
+        let entries = self.regions.values().map(AsRef::as_ref);
+        entries.filter(move |entry| is_reporter && (entry.region == *region || !holds_keys(entry)))
     }
 }

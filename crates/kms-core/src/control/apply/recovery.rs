@@ -123,7 +123,7 @@ impl ControlState {
         if !record.is_valid() {
             return Err(Refusal::Malformed);
         }
-        put_lines(self.after_losses(self.full_line(region)?, record))
+        put_lines(self.after_losses(self.line(region)?, record))
     }
 
     fn accept_secrets(&self, region: &RegionName, at: Timestamp) -> Step {

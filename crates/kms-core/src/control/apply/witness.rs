@@ -37,6 +37,8 @@ impl ControlState {
             )
             // No Region confirms its own keys, and the witness may be the only other one that runs.
             | ControlBody::Recovery(RecoveryBody::TrustKeys { .. }) => true,
+            // It may be the only member that has seen a lost change. It names the item, and an operator repeats the change.
+            ControlBody::Recovery(RecoveryBody::ReportLosses(record)) => record.has_only_items(),
             ControlBody::RaiseFormat(level) => *level <= self.format_level,
             // An operator's commands that rebuild a cluster of which only witnesses are left.
             ControlBody::Membership(MembershipBody::Replace { node_id, .. }) => {

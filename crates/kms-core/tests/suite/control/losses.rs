@@ -60,6 +60,24 @@ fn the_other_regions_report_the_items_of_one_that_has_left() {
 }
 
 #[test]
+fn a_witness_names_lost_items_and_only_a_region_with_keys_accepts_them() {
+    let mut log = with_files(&[]);
+    let witness = RegionName::parse("eu-north-9").unwrap();
+    let entry = RegisterRegion { sealing_public_key: vec![], role: RegionRole::Witness, signing_public_key: vec![] };
+    log.does(&witness, ControlBody::RegisterRegion(entry));
+    let accept = || ControlBody::Recovery(RecoveryBody::AcceptLostItems);
+
+    log.does(&witness, restored(&naming("user orders")));
+    log.refuses(&witness, accept(), Refusal::Witness);
+    log.refuses(&witness, restored(&LossRecord { files_accepted_at: Some(at(9)), ..naming("x") }), Refusal::Witness);
+    assert_eq!(log.state.loss_record(&a()), Some(naming("user orders")));
+    assert_eq!(log.state.lost_items(&witness).names.len(), 0);
+
+    log.does(&b(), accept());
+    assert_eq!(log.state.lost_items(&a()).names.len(), 0);
+}
+
+#[test]
 fn a_backup_shows_only_a_file_that_it_knows_as_replaced() {
     let record = with_files(&["wide", "narrow"]).state.loss_record(&a()).unwrap();
     for (files, has_gone_back) in [
