@@ -82,10 +82,9 @@ async fn a_user_and_a_changed_secret_that_only_the_folder_knows_of_are_a_finding
     assert!(records.stdout.contains("/orders"), "{records:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_of_the_directory_before_the_restore_does_not_hide_the_lost_ones() {
-    let folder = BackupFolder::create();
-    let mut cluster = start(&[US], &folder, "").await;
+/// Returns a cluster that has lost the user `orders` with a snapshot, and has created the user `unrelated` since.
+pub(crate) async fn changed_after_snapshot(folder: &BackupFolder) -> Installed {
+    let mut cluster = start(&[US], folder, "").await;
     cluster.until_settled().await;
     let snapshot = cluster.directory().join("snapshot");
     assert!(cluster.stop(US).success());
@@ -96,11 +95,18 @@ async fn a_change_of_the_directory_before_the_restore_does_not_hide_the_lost_one
 
     cluster.kill(US);
     put_back(&snapshot, &cluster.data_dir(US));
-    // A node does not record pauses of less than a second.
+    // The directory does not record pauses of less than a second.
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     cluster.start_again(US).await;
     drop(cluster.cli(&["identity", "user", "create", "unrelated"]).await.done());
     restart(&mut cluster).await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_of_the_directory_before_the_restore_does_not_hide_the_lost_ones() {
+    let folder = BackupFolder::create();
+    let cluster = changed_after_snapshot(&folder).await;
 
     drop(folder.restore(&cluster, &["--to", US, "--yes"]).await.done());
     let shown = finds(&cluster, "lost-changes").await;

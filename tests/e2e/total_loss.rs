@@ -3,7 +3,7 @@
 use crate::backup_folder::{folder_becomes, grant, grants, start};
 use crate::health::finds;
 use crate::self_restore::{copy, error_for, put_back};
-use crate::snapshots::restart;
+use crate::snapshots::{changed_after_snapshot, restart};
 use crate::whole_restore::{AS_NEW, listed, test_restore};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
@@ -138,6 +138,20 @@ async fn the_findings_of_a_snapshot_outlast_the_cluster(way: Way) {
     cluster.until_settled().await;
 }
 
+async fn changes_that_the_lost_cluster_had_skipped_are_named(way: Way) {
+    let folder = BackupFolder::create();
+    let lost = changed_after_snapshot(&folder).await;
+
+    let cluster = lose(lost, &[US], &folder, way).await;
+    drop(folder.restore(&cluster, &AS_NEW).await.done());
+    let shown = finds(&cluster, "lost-changes").await;
+    assert!(shown.contains("/orders") && !shown.contains("/unrelated"), "{shown}");
+
+    drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
+    drop(folder.restore(&cluster, &AS_NEW).await.done());
+    cluster.until_settled().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_awaited_region_waits_and_its_backups_end_no_wait_in_place() {
     an_awaited_region_waits_and_its_backups_end_no_wait(Way::InPlace).await;
@@ -166,4 +180,14 @@ async fn the_findings_of_a_snapshot_outlast_the_cluster_in_place() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_findings_of_a_snapshot_outlast_the_cluster_on_a_new_installation() {
     the_findings_of_a_snapshot_outlast_the_cluster(Way::NewInstallation).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_that_the_lost_cluster_had_skipped_are_named_in_place() {
+    changes_that_the_lost_cluster_had_skipped_are_named(Way::InPlace).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_that_the_lost_cluster_had_skipped_are_named_on_a_new_installation() {
+    changes_that_the_lost_cluster_had_skipped_are_named(Way::NewInstallation).await;
 }

@@ -2,9 +2,9 @@
 
 use crate::ReadError;
 use crate::file::{BackupFile, Next, Opening};
-use kms_core::control::LossRecord;
+use kms_core::control::{LossRecord, LostItems};
 use kms_core::recovery::backup::{Coverage, KeyBackup, SharedBackup};
-use kms_core::recovery::restore::Source;
+use kms_core::recovery::restore::{LostChanges, Source};
 use kms_crypto::KeyMaterial;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, BackupItem};
 use kms_proto::coverage_codec;
@@ -31,11 +31,8 @@ pub struct Backup {
     pub signed: Signed,
     /// The keys and tombstones.
     pub source: Source,
-    /// The last users, roles and residency rules of each group of the control log, oldest first.
+    /// The last users, roles and residency rules of each group and each history of the control log, oldest first.
     pub shared: Vec<SharedBackup>,
-    /// The last ones of a folder's latest generations, as far as `shared` has a later state. If the control log has gone back
-    /// after one of them, only that one has the lost changes.
-    pub superseded: Vec<SharedBackup>,
     /// Whether a folder has later changes of the users and roles, but not the full backup to which they apply.
     pub has_unusable_changes: bool,
     /// The loss records of its full backups, newest first. A store that has gone back does not know the earlier ones.
@@ -86,25 +83,44 @@ impl Backup {
         }
         let signed = Signed { header: file.header, digest, end };
         let coverage = coverage_codec::decode(entries);
-        Ok(Self {
-            signed,
-            source,
-            shared: vec![shared],
-            superseded: Vec::new(),
-            has_unusable_changes: false,
-            losses,
-            materials,
-            coverage,
-        })
+        Ok(Self { signed, source, shared: vec![shared], has_unusable_changes: false, losses, materials, coverage })
     }
 
     /// Returns the states that the backup's own cluster compares with its directory. The oldest is first, because a restore
     /// names the lost changes of no state that is older than one which it has finished.
     #[must_use]
     pub fn shared_history(&self) -> Vec<&SharedBackup> {
-        let mut all: Vec<_> = self.superseded.iter().chain(&self.shared).collect();
+        let mut all: Vec<_> = self.shared.iter().collect();
         all.sort_by_key(|state| state.directory.revision().map(|revision| revision.at));
         all
+    }
+
+    /// Returns the states that a new cluster restores, newest first. One that the lost cluster had skipped matters only for its
+    /// withdrawals.
+    #[must_use]
+    pub fn shared_for_new_cluster(&self) -> Vec<&SharedBackup> {
+        let Some(last) = self.shared.last() else { return Vec::new() };
+        let is_void =
+            |state: &SharedBackup| last.directory.has_skipped(&state.directory) && last.has_withdrawals_of(state);
+        self.shared.iter().rev().filter(|state| !is_void(state)).collect()
+    }
+
+    /// Returns a record of the changes that the folder's cluster had skipped, if it has any. That cluster may have been lost
+    /// before a restore could name them.
+    #[must_use]
+    pub fn skipped_changes(&self) -> Option<LossRecord> {
+        let last = self.shared.last()?;
+        let accepted_at = self.losses.iter().filter_map(|record| record.lost_items.accepted_at).max();
+
+        let mut lost_items = LostItems { names: BTreeSet::new(), accepted_at };
+        for state in &self.shared {
+            let is_accepted = accepted_at > state.directory.revision().map(|revision| revision.at);
+            if last.directory.has_skipped(&state.directory) && !is_accepted {
+                let lost = LostChanges::in_folder(&self.signed.header.region, state, last);
+                lost_items.add(lost.to_repeat.iter().map(ToString::to_string));
+            }
+        }
+        (!lost_items.names.is_empty()).then(|| LossRecord { lost_items, ..LossRecord::default() })
     }
 
     /// Returns whether the file has stamps of its own; see `kms_core::recovery::legacy`.

@@ -51,7 +51,6 @@ use agreement::Agreement;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kms_core::control::{ControlState, ProposalId};
-use kms_core::recovery::backup::SharedBackup;
 use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_proto::rpc;
 use kms_service::Clock;
@@ -243,15 +242,6 @@ impl ControlNode {
     #[must_use]
     pub fn state(&self) -> Arc<ControlState> {
         self.inner.shared.state()
-    }
-
-    /// Returns whether this member knows that its control log has never had the directory of a backup of this cluster.
-    ///
-    /// # Errors
-    /// [`ControlError`] when the store fails.
-    pub fn has_skipped(&self, saved: Option<&SharedBackup>) -> Result<bool, ControlError> {
-        let Some(revision) = saved.and_then(|saved| saved.directory.revision()) else { return Ok(false) };
-        self.inner.shared.has_skipped(revision)
     }
 
     /// Returns the index of the last entry applied here; zero before the first.

@@ -4,7 +4,6 @@
 mod digests;
 mod install;
 mod load;
-mod pauses;
 mod replace;
 mod rows;
 mod snapshots;
@@ -15,7 +14,6 @@ use crate::snapshot::{self, SnapshotStore};
 use crate::types::{Entry, LogId, OutcomeBytes, SnapshotMeta, StoredMembership, TypeConfig};
 use futures::{Stream, StreamExt};
 use kms_core::LogPosition;
-use kms_core::control::identity::Revision;
 use kms_core::control::{Applied, ControlChange, ControlState};
 use kms_core::recovery::restore::LostChanges;
 use kms_proto::control_codec::{change_to_row, decode_committed, encode_outcome};
@@ -123,11 +121,6 @@ impl Shared {
         Arc::clone(&self.lock().state)
     }
 
-    /// Returns whether the applied entries have gone past a revision without having it.
-    pub(crate) fn has_skipped(&self, revision: Revision) -> Result<bool, ControlError> {
-        Ok(pauses::contain(&*self.store, revision)?)
-    }
-
     /// Returns the state with the index of the last applied entry.
     pub(crate) fn state_at_index(&self) -> (Arc<ControlState>, u64) {
         let current = self.lock();
@@ -196,7 +189,7 @@ impl StateMachine {
         };
         // openraft would install a snapshot that had just arrived when the node stopped, without the check for divergence.
         if let Some(later) = snapshots.current().filter(|snapshot| snapshot.meta.last_log_id > current.last)
-            && LostChanges::include_withdrawals(&current.state, &load::read(&later)?.0.state)
+            && LostChanges::exist(&current.state, &load::read(&later)?.0.state)
         {
             snapshot::remove_unless_installing(&*store)?;
             snapshots = Arc::new(SnapshotStore::open(Arc::clone(&store))?);
@@ -241,13 +234,8 @@ impl StateMachine {
             let news = entries.into_iter().skip_while(|(entry, _)| Some(entry.log_id) <= current.last);
             for (entry, responder) in news.collect::<Vec<_>>() {
                 let log_id = entry.log_id;
-                let revision = current.state.identities().revision();
                 match apply_entry(current, entry) {
                     Ok(applied) => {
-                        // Before any reader can see the new revision.
-                        if let Some((before, after)) = revision.zip(current.state.identities().revision()) {
-                            pauses::note(&*self.store, before, after)?;
-                        }
                         note(log_id.index, applied.as_ref(), &mut rows, &mut digests);
                         done.push(Done { log_id, applied, responder });
                     }

@@ -170,6 +170,7 @@ impl Identities {
             | IdentityChange::PutRestoredAsOf(_)
             | IdentityChange::PutIamApi(_)
             | IdentityChange::PutRevision(_)
+            | IdentityChange::PutPause(_)
             | IdentityChange::PutSwitch(_) => {}
         }
     }

@@ -14,9 +14,6 @@ use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Most states in [`Backup::superseded`].
-const GENERATION_ENDS_MAX: usize = 8;
-
 /// Users, roles and residency rules as rows of the control state. A deleted row has no value.
 type SharedRows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
@@ -29,8 +26,6 @@ pub(super) struct Sum {
     /// See [`Backup::losses`].
     losses: Vec<LossRecord>,
     shared: Vec<SharedBackup>,
-    /// The shared state at the end of each of the latest generations, without repetitions.
-    generation_ends: Vec<SharedBackup>,
     /// The last file, and what has been read of its store.
     open: Option<(FolderFile, Rows)>,
     /// The shared rows of that store; `None` before its first full backup.
@@ -57,7 +52,6 @@ impl Sum {
             coverage,
             shared,
             losses: Vec::new(),
-            generation_ends: Vec::new(),
             open: None,
             shared_rows: None,
             has_unusable_changes: false,
@@ -79,7 +73,7 @@ impl Sum {
         let (origin, is_stamped) = (signed.header.origin, signed.header.signing_key_id.is_some());
         let last = self.open.as_ref().map(|(last, _)| *last).filter(|last| last.generation == file.generation);
         if last.is_none() {
-            self.end_generation()?;
+            self.end_shared()?;
         }
         let continued = self.open.take_if(|_| last.is_some_and(|last| last.number == file.number || !is_stamped));
         self.end_rows();
@@ -101,8 +95,7 @@ impl Sum {
     pub(super) fn finish(mut self) -> Result<Backup, ReadError> {
         self.end_rows();
         self.end_shared()?;
-        let Self { mut signed, written_at, merge, shared, generation_ends, materials, coverage, .. } = self;
-        let superseded = generation_ends.into_iter().filter(|end| !shared.contains(end)).collect();
+        let Self { mut signed, written_at, merge, shared, materials, coverage, .. } = self;
         // A backup has what happened before its time.
         signed.header.origin.taken_at = written_at.plus(Duration::from_millis(1));
         let source = merge.finish();
@@ -110,7 +103,6 @@ impl Sum {
             signed,
             source,
             shared,
-            superseded,
             has_unusable_changes: self.has_unusable_changes,
             losses: self.losses,
             materials,
@@ -187,27 +179,12 @@ impl Sum {
         }
     }
 
-    fn end_generation(&mut self) -> Result<(), ReadError> {
-        let Some(state) = self.take_shared()? else { return Ok(()) };
-        if state.directory.revision().is_some() && !self.generation_ends.contains(&state) {
-            self.generation_ends.push(state.clone());
-            self.generation_ends.drain(..self.generation_ends.len().saturating_sub(GENERATION_ENDS_MAX));
-        }
+    /// Keeps the shared state so far, if it is the latest of its history. Without a revision, the later file decides.
+    fn end_shared(&mut self) -> Result<(), ReadError> {
+        let Some(rows) = self.shared_rows.take() else { return Ok(()) };
+        let rows = rows.iter().filter_map(|(key, value)| Some(row_to_change(key, value.as_ref()?)));
+        let state = rows.collect::<Result<_, _>>().map_err(|error| ReadError::Damaged(error.to_string()))?;
         keep_latest(&mut self.shared, state, |state| state);
         Ok(())
-    }
-
-    /// Keeps the shared state so far, if it is the latest of its group. Without a revision, the later file decides.
-    fn end_shared(&mut self) -> Result<(), ReadError> {
-        if let Some(state) = self.take_shared()? {
-            keep_latest(&mut self.shared, state, |state| state);
-        }
-        Ok(())
-    }
-
-    fn take_shared(&mut self) -> Result<Option<SharedBackup>, ReadError> {
-        let Some(rows) = self.shared_rows.take() else { return Ok(None) };
-        let rows = rows.iter().filter_map(|(key, value)| Some(row_to_change(key, value.as_ref()?)));
-        rows.collect::<Result<_, _>>().map(Some).map_err(|error| ReadError::Damaged(error.to_string()))
     }
 }

@@ -48,14 +48,15 @@ impl Sending<'_> {
         // The first call also has the Region check the signature of a backup without keys.
         self.ask(RestoreKeysRequest::default(), false).await?;
         if self.agreed.is_some() {
-            for record in &backup.losses {
+            // The backup's own cluster finds skipped changes by comparing the states with its directory.
+            let skipped = if self.source.is_foreign && !keys_only { backup.skipped_changes() } else { None };
+            for record in backup.losses.iter().chain(&skipped) {
                 let loss_record = Some(encode_loss_record(record));
                 self.ask(RestoreKeysRequest { loss_record, ..Default::default() }, true).await?;
             }
         }
 
-        let states =
-            if self.source.is_foreign { backup.shared.iter().rev().collect() } else { backup.shared_history() };
+        let states = if self.source.is_foreign { backup.shared_for_new_cluster() } else { backup.shared_history() };
         for state in states.into_iter().filter(|state| !keys_only && !state.is_empty()) {
             let probe = RestoreKeysRequest { landmarks: landmarks(state, []), ..Default::default() };
             shared.push((state, self.ask(probe, false).await?.needs_shared));

@@ -5,7 +5,7 @@
 //! entries without applying them, so each message is checked before openraft gets it.
 //!
 //! ```text
-//! detect    by the IDs that a leader sends, by the index that it confirms, or by a snapshot that lacks a revocation
+//! detect    by the IDs that a leader sends, by the index that it confirms, or by a snapshot that lacks a change of the directory
 //! refuse    no vote, no acknowledgement, no read barrier and so no lease; the observer stops requests
 //! fetch     the leader's state, including everything that is committed
 //! return    the revocations that this state lacks, and fetch it again
@@ -97,8 +97,8 @@ impl Inner {
     }
 
     /// Checks a state of the same or a later index before it replaces this node's. A snapshot has no entries to compare.
-    pub(crate) fn check_withdrawals(&self, own: &ControlState, later: &ControlState) {
-        if LostChanges::include_withdrawals(own, later) {
+    pub(crate) fn check_directory(&self, own: &ControlState, later: &ControlState) {
+        if LostChanges::exist(own, later) {
             self.note_divergence(self.applied_index());
         }
     }

@@ -33,7 +33,7 @@ pub(super) async fn replace_state(inner: &Arc<Inner>) -> Result<bool, ControlErr
         };
         match fetched {
             Ok(snapshot) => {
-                inner.check_withdrawals(&own, &*state_in(&snapshot).await?);
+                inner.check_directory(&own, &*state_in(&snapshot).await?);
                 if inner.has_diverged() {
                     return Ok(false);
                 }

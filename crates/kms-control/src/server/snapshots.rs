@@ -90,7 +90,7 @@ async fn install(
         let snapshot = incoming.finish()?;
         let (own, applied) = node.shared.state_at_index();
         if let Some(state) = node.shared.prepare(&snapshot).filter(|_| index >= applied) {
-            node.check_withdrawals(&own, &state);
+            node.check_directory(&own, &state);
         }
         Ok(snapshot)
     });

@@ -112,7 +112,6 @@ pub(super) fn replace_rows(
     snapshots: &SnapshotStore,
     snapshot: &StoredSnapshot,
 ) -> Result<(), ControlError> {
-    super::pauses::forget(store)?;
     store.remove_range(Keyspace::Control, &[], None)?;
     let mut batch = WriteBatch::new();
     snapshot.for_each_row(|key, value| {

@@ -4,6 +4,7 @@
 
 mod managed;
 mod names;
+mod pause;
 mod profile;
 mod revision;
 mod role;
@@ -16,6 +17,7 @@ pub use managed::{
     PolicyId, PolicyRef, PolicyVersion,
 };
 pub use names::{FormerPrincipal, Meant, NameId, RENAMES_MAX};
+pub use pause::Pause;
 pub use profile::{PROFILES_PER_ACCOUNT_MAX, ProfileEntry, ProfileId};
 pub use revision::Revision;
 pub use role::{CreateRole, RoleChange, RoleEntry};
@@ -268,6 +270,8 @@ pub enum IdentityChange {
     DeleteProfile(ProfileId),
     /// The directory or the residency rules have changed. Needs [`FormatLevel::STAMPS`].
     PutRevision(Revision),
+    /// A revision has ended a pause. Needs [`FormatLevel::STABLE`].
+    PutPause(Pause),
     /// A request has opened or closed access. Needs [`FormatLevel::STAMPS`].
     PutSwitch(Switch),
 }

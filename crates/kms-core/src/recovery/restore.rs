@@ -51,8 +51,6 @@ pub struct Terms {
     /// Whether the cluster has another history than the source: its own, or that of another lost cluster. The times of the two
     /// cannot be compared.
     pub is_second_cluster: bool,
-    /// Whether the control log is known to have gone past the revision of `landmarks` without having it.
-    pub is_skipped: bool,
     /// Whether the source names its certificate authorities, and the cluster trusts none of them.
     pub has_other_authority: bool,
     /// The [`SharedBackup::landmarks`] of the texts that return. `None` if the backup's principals do not return. In a
@@ -81,7 +79,6 @@ impl Terms {
             is_certain: true,
             new_cluster: false,
             is_second_cluster: false,
-            is_skipped: false,
             has_other_authority: false,
             landmarks: None,
             keys_only: false,

@@ -3,6 +3,7 @@
 mod edit;
 mod former;
 mod managed;
+mod pause;
 mod profile;
 mod role;
 mod session_key;
@@ -31,7 +32,7 @@ pub(super) const REVISION_PREFIX: u8 = 0x40;
 
 /// Returns whether rows with this first byte belong to the directory.
 pub(super) const fn has_prefix(prefix: u8) -> bool {
-    matches!(prefix, PRINCIPAL_PREFIX..=IAM_API_PREFIX | profile::PREFIX | switch::PREFIX)
+    matches!(prefix, PRINCIPAL_PREFIX..=IAM_API_PREFIX | profile::PREFIX | switch::PREFIX | pause::PREFIX)
 }
 
 const PRINCIPAL: Format = Format("principal");
@@ -101,7 +102,8 @@ fn parse_carried_row(f: Format, row: &pb::RestoreDirectoryRow) -> Result<Identit
     if row.key == [REVISION_PREFIX] {
         return decode_revision(&row.value);
     }
-    let prefix = row.key.first().filter(|prefix| has_prefix(**prefix));
+    // No command needs a pause, and one that carried it would stop the members of version 0.5.
+    let prefix = row.key.first().filter(|prefix| has_prefix(**prefix) && **prefix != pause::PREFIX);
     decode(*f.required(prefix, "kind of row")?, &row.value)
 }
 
@@ -174,6 +176,7 @@ pub(super) fn to_row(change: &IdentityChange) -> Row {
             let message = pb::DirectoryRevision { format: VERSION, group_epoch: *group_epoch, at_ms, inherited_ms };
             Row { key: vec![REVISION_PREFIX], value: Some(message.encode_to_vec()) }
         }
+        IdentityChange::PutPause(pause) => pause::to_row(*pause),
         IdentityChange::PutSwitch(it) => Row { key: switch::row_key(&it.of), value: Some(switch::encode(it)) },
         IdentityChange::PutRestoredAsOf(at) => {
             let message = pb::DirectoryRestored { format: VERSION, as_of_ms: at.millis() };
@@ -205,6 +208,7 @@ pub(super) fn decode(prefix: u8, value: &[u8]) -> Result<IdentityChange, FormatE
         former::PREFIX => former::decode(value),
         managed::PREFIX => managed::decode(value),
         profile::PREFIX => profile::decode(value),
+        pause::PREFIX => pause::decode(value),
         switch::PREFIX => switch::decode(value),
         IAM_API_PREFIX => {
             let message: pb::IamApiSwitch = IAM_API.message(value)?;

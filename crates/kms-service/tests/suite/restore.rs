@@ -739,8 +739,11 @@ async fn withdrawals_return_from_a_source_that_is_older_than_the_directory() {
     lost.advance_days(1);
     lost.at(HERE).delete_access_key(keys[0].clone()).await.unwrap();
     lost.at(HERE).change_principal(user("locked"), PrincipalChange::Enabled(false)).await.unwrap();
-    survivor.advance_days(2);
-    create_user(&survivor, "later").await;
+    // A burst of changes leaves no pause, which would show the loss.
+    survivor.advance_days(1);
+    for name in ["first", "second", "later"] {
+        create_user(&survivor, name).await;
+    }
 
     let source = shared(lost.at(HERE));
     let restore = survivor.at(HERE).restore_from(Terms { landmarks: Some(source.landmarks([])), ..terms(&lost) });

@@ -51,8 +51,8 @@ impl Revision {
 }
 
 impl ControlState {
-    /// Returns the revision after a command, if that changes it.
-    pub(in crate::control) fn revision_after(&self, changes: &[ControlChange], at: Timestamp) -> Option<ControlChange> {
+    /// Returns the revision after a command, if that changes it, and the pause that it ends.
+    pub(in crate::control) fn revision_after(&self, changes: &[ControlChange], at: Timestamp) -> Vec<ControlChange> {
         let before = self.identities().revision();
         let mut revision = before.unwrap_or(Revision { group_epoch: self.group_epoch(), ..Revision::default() });
         let (mut level, mut is_changed) = (self.format_level(), false);
@@ -69,8 +69,17 @@ impl ControlState {
                 other => is_changed |= SharedBackup::has_row(other),
             }
         }
+        if !is_changed || level < FormatLevel::STAMPS {
+            return Vec::new();
+        }
+
         revision.at = at.max(revision.at.plus(Duration::from_millis(1)));
-        (is_changed && level >= FormatLevel::STAMPS)
-            .then_some(ControlChange::Identity(IdentityChange::PutRevision(revision)))
+        let mut rows = vec![ControlChange::Identity(IdentityChange::PutRevision(revision))];
+        if level >= FormatLevel::STABLE
+            && let Some(pause) = self.identities().pause_before(revision)
+        {
+            rows.push(ControlChange::Identity(IdentityChange::PutPause(pause)));
+        }
+        rows
     }
 }

@@ -1,7 +1,7 @@
 //! The state of the directory of principals.
 
 use super::{
-    AccessKeyEntry, FormerPrincipal, IdentityChange, ManagedPolicies, NameId, PolicyEntry, PolicyId, PolicyRef,
+    AccessKeyEntry, FormerPrincipal, IdentityChange, ManagedPolicies, NameId, Pause, PolicyEntry, PolicyId, PolicyRef,
     PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleEntry, SessionKeyEntry, Switch, Switched,
 };
 use kms_types::{AccessKeyId, AccountId, IamName, NameEpoch, PrincipalId, RoleId, Timestamp, limits};
@@ -25,6 +25,8 @@ pub struct IdentityState {
     /// The time of the newest backup from which the directory has returned.
     restored_as_of: Option<Timestamp>,
     revision: Option<Revision>,
+    /// Pauses by their slots.
+    pub(super) pauses: BTreeMap<u8, Pause>,
     switches: BTreeMap<Switched, Switch>,
     /// Deletions by name; derived.
     pub(super) deletions: BTreeMap<NameId, BTreeSet<NameEpoch>>,
@@ -249,6 +251,9 @@ impl IdentityState {
             }
             IdentityChange::PutRestoredAsOf(at) => self.restored_as_of = Some(*at),
             IdentityChange::PutRevision(revision) => self.revision = Some(*revision),
+            IdentityChange::PutPause(pause) => {
+                self.pauses.insert(pause.slot, *pause);
+            }
             IdentityChange::PutSwitch(switch) => {
                 self.switches.insert(switch.of.clone(), switch.clone());
             }
@@ -276,6 +281,7 @@ impl IdentityState {
             .chain(self.profiles.values().map(|e| IdentityChange::PutProfile(Arc::clone(e))))
             .chain(self.revision.map(IdentityChange::PutRevision))
             .chain(self.switches().cloned().map(IdentityChange::PutSwitch))
+            .chain(self.pauses.values().copied().map(IdentityChange::PutPause))
     }
 
     /// Checks the invariants of the directory, which must hold at every index.

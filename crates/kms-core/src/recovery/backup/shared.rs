@@ -71,8 +71,8 @@ impl SharedBackup {
     /// Returns whether there is nothing to restore. The switch of the IAM API matters only together with principals.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        use IdentityChange::{PutIamApi, PutRevision};
-        self.rows().all(|row| matches!(row, ControlChange::Identity(PutIamApi(_) | PutRevision(_))))
+        use IdentityChange::{PutIamApi, PutPause, PutRevision};
+        self.rows().all(|row| matches!(row, ControlChange::Identity(PutIamApi(_) | PutRevision(_) | PutPause(_))))
     }
 
     /// Divides the rows into the parts that return together. The stages must return in this order, each after the one
@@ -135,6 +135,13 @@ impl SharedBackup {
             .all(|former| directory.deletion_of(&former.id, &former.unique_id).is_some())
             && other.closed_switches().all(|switch| !switch.supersedes(directory.switch(&switch.of)))
             && other.operators.iter().all(|list| operators.missing_of(list).next().is_none())
+    }
+
+    /// Returns whether this can be the same state as another one, or a later state of its control log.
+    #[must_use]
+    pub fn may_follow(&self, other: &Self) -> bool {
+        let clock = |state: &Self| state.directory.revision().map(|revision| revision.at);
+        clock(self) >= clock(other) && !self.directory.has_skipped(&other.directory) && self.has_withdrawals_of(other)
     }
 
     /// Returns whether one of these users and roles, also a deleted one, exists in a directory.

@@ -2,7 +2,7 @@
 //! before it takes the leader's state, because no other disk may have them.
 
 use super::{Restorer, SharedFate, SharedItem, Stamping, Terms};
-use crate::control::{ControlBody, ControlState};
+use crate::control::{ControlBody, ControlChange, ControlState, FormatLevel};
 use crate::recovery::backup::{BackupOrigin, SharedBackup};
 use kms_types::{RegionName, Timestamp};
 
@@ -18,16 +18,28 @@ pub struct LostChanges {
 }
 
 impl LostChanges {
-    /// Returns whether a state of the same or a later index lacks a withdrawal of the Region's own. It is then of another log.
+    /// Returns whether a state of the same or a later index lacks changes of the Region's own. It is then of another log.
     #[must_use]
-    pub fn include_withdrawals(own: &ControlState, later: &ControlState) -> bool {
-        !SharedBackup::of(later).has_withdrawals_of(&SharedBackup::of(own))
+    pub fn exist(own: &ControlState, later: &ControlState) -> bool {
+        !SharedBackup::of(later).may_follow(&SharedBackup::of(own))
     }
 
     /// Compares a Region's own state with the leader's.
     #[must_use]
     pub fn find(region: &RegionName, own: &ControlState, leaders: &ControlState) -> Self {
-        let saved = SharedBackup::of(own);
+        Self::compare(region, &SharedBackup::of(own), leaders)
+    }
+
+    /// Compares a state in a lost cluster's folder with the last one that the cluster had.
+    #[must_use]
+    pub fn in_folder(region: &RegionName, saved: &SharedBackup, last: &SharedBackup) -> Self {
+        let mut cluster = ControlState::default();
+        cluster.absorb(&ControlChange::PutFormatLevel(FormatLevel::LATEST));
+        last.rows().for_each(|row| cluster.absorb(&row));
+        Self::compare(region, saved, &cluster)
+    }
+
+    fn compare(region: &RegionName, saved: &SharedBackup, leaders: &ControlState) -> Self {
         // The revision dates this source.
         let origin = BackupOrigin { taken_at: Timestamp::default(), store_since: Timestamp::default() };
         let terms = Terms { landmarks: Some(saved.landmarks([])), ..Terms::new(origin, Stamping::Recorded) };

@@ -93,7 +93,8 @@ impl Restorer {
     #[must_use]
     pub fn needs_shared(&self, control: &ControlState) -> bool {
         let revisions = control.identities().revision().zip(self.revision());
-        let is_lost = self.terms.is_skipped || revisions.is_some_and(|(own, saved)| own.lacks(&saved));
+        let is_skipped = self.terms.landmarks.iter().any(|saved| control.identities().has_skipped(&saved.directory));
+        let is_lost = is_skipped || revisions.is_some_and(|(own, saved)| own.lacks(&saved));
         self.terms.new_cluster || is_lost && self.decides(control.identities())
     }
 

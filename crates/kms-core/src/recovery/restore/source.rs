@@ -109,14 +109,14 @@ fn key_batches<'a>(keys: &[KeyBackup]) -> Vec<Batch<'a>> {
 }
 
 /// Adds a directory to those of a folder, of which the latest of each group stays, oldest first. Without a revision, the one
-/// that is added last decides. Disk images can give a group two histories, so a state with other withdrawals stays too.
+/// that is added last decides. Disk images can give a group two histories, so the last state of each history stays.
 pub fn keep_latest<T>(all: &mut Vec<T>, new: T, state: impl Fn(&T) -> &SharedBackup) {
     all.push(new);
     all.sort_by_key(|it| state(it).directory.revision());
     all.reverse();
     let group = |it: &T| state(it).directory.revision().map(|revision| revision.group_epoch);
     all.dedup_by(|earlier, later| {
-        group(earlier) == group(later) && (group(later).is_none() || state(later).has_withdrawals_of(state(earlier)))
+        group(earlier) == group(later) && (group(later).is_none() || state(later).may_follow(state(earlier)))
     });
     all.reverse();
 }

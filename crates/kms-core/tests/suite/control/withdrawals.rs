@@ -3,8 +3,8 @@
 use super::directory::name;
 use super::managed::create;
 use super::{Log, a, operators};
-use kms_core::control::identity::{DirectoryEdit, IdentityBody, Meant, NameId, PrincipalChange};
-use kms_core::control::{ControlBody, FormatLevel, OperatorBody};
+use kms_core::control::identity::{DirectoryEdit, IdentityBody, IdentityChange, Meant, NameId, PrincipalChange};
+use kms_core::control::{ControlBody, ControlChange, FormatLevel, OperatorBody};
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{LostChanges, SharedItem, keep_latest};
 use kms_types::{IamPath, Rights, SerialNumber};
@@ -28,11 +28,14 @@ fn enable(who: &str, enabled: bool) -> IdentityBody {
 /// Returns the withdrawals of `late` to `leader`. The result has what an operator must repeat.
 fn give_back(late: &Log, leader: &mut Log) -> Vec<SharedItem> {
     let lost = LostChanges::find(&a(), &late.state, &leader.state);
-    assert_eq!(LostChanges::include_withdrawals(&late.state, &leader.state), !lost.withdrawals.is_empty());
+    let has_withdrawals =
+        |leader: &Log| SharedBackup::of(&leader.state).has_withdrawals_of(&SharedBackup::of(&late.state));
+    assert_eq!(has_withdrawals(leader), lost.withdrawals.is_empty());
+    assert!(has_withdrawals(leader) || LostChanges::exist(&late.state, &leader.state));
     for body in lost.begin.into_iter().chain(lost.withdrawals.into_iter().map(|(_, body)| body)) {
         leader.does(&a(), body);
     }
-    assert!(!LostChanges::include_withdrawals(&late.state, &leader.state));
+    assert!(has_withdrawals(leader));
     assert!(LostChanges::find(&a(), &late.state, &leader.state).withdrawals.is_empty());
     lost.to_repeat
 }
@@ -119,6 +122,62 @@ fn a_later_directory_of_a_folder_replaces_an_earlier_one_only_with_its_withdrawa
     assert_eq!(kept([&lost, &image]), 2);
     image.changes(enable("ada", false));
     assert_eq!(kept([&lost, &image]), 1);
+}
+
+/// Returns a log with a new user, and a snapshot from before it that has got another user since.
+fn lost_and_continued(level: FormatLevel) -> [Log; 2] {
+    let [mut lost, mut image] = [level; 2].map(cluster_at);
+    lost.changes(create("eve"));
+    image.now += 1_000;
+    image.changes(create("joe"));
+    [lost, image]
+}
+
+#[test]
+fn a_later_change_hides_no_lost_one_from_a_late_region_or_in_a_folder() {
+    let [lost, mut image] = lost_and_continued(FormatLevel::STABLE);
+    let eve = [SharedItem::Principal(NameId::User(name("eve")))];
+
+    let mut kept = Vec::new();
+    for log in [&lost, &image] {
+        keep_latest(&mut kept, SharedBackup::of(&log.state), |state| state);
+    }
+    assert_eq!(LostChanges::in_folder(&a(), &kept[0], &kept[1]).to_repeat, eve);
+
+    assert!(LostChanges::exist(&lost.state, &image.state));
+    assert_eq!(give_back(&lost, &mut image), eve);
+}
+
+#[test]
+fn pauses_are_bounded_and_no_earlier_state_of_the_same_log_lies_inside_one() {
+    let mut log = cluster_at(FormatLevel::STABLE);
+    let mut earlier = Vec::new();
+    for round in 0..300 {
+        earlier.push(log.state.clone());
+        log.now += 1_000;
+        log.changes(enable("ada", round % 2 == 1));
+    }
+    assert_eq!(pauses(&log), 256);
+    assert!(earlier.iter().all(|state| !LostChanges::exist(state, &log.state)));
+
+    let mut lost = log.clone();
+    lost.changes(create("eve"));
+    for who in ["joe", "kim"] {
+        log.now += 1_000;
+        log.changes(create(who));
+    }
+    assert!(LostChanges::exist(&lost.state, &log.state), "new pauses replace the oldest");
+}
+
+#[test]
+fn the_directory_has_no_pauses_while_version_0_5_must_read_it() {
+    let [_, image] = lost_and_continued(FormatLevel::APPLICATIONS);
+    assert_eq!(pauses(&image), 0);
+}
+
+fn pauses(log: &Log) -> usize {
+    let is_pause = |row: &ControlChange| matches!(row, ControlChange::Identity(IdentityChange::PutPause(_)));
+    SharedBackup::of(&log.state).rows().filter(is_pause).count()
 }
 
 #[test]

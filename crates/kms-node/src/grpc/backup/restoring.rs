@@ -215,10 +215,6 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         new_cluster: request.new_cluster,
         is_second_cluster: check_history(handles, &header, request)?,
         has_other_authority: !header.authorities.is_empty() && !is_of_installation(&header, &authorities(&handles.tls)),
-        is_skipped: handles
-            .control
-            .has_skipped(landmarks.as_ref())
-            .map_err(|error| Status::internal(error.to_string()))?,
         landmarks,
         keys_only: request.keys_only,
         brought_back: key_ids("destroyed_key_ids", &request.destroyed_key_ids)?,

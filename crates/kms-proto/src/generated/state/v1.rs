@@ -530,6 +530,18 @@ pub struct DirectorySwitch {
     #[prost(uint64, tag = "113")]
     pub at_ms: u64,
 }
+/// Row 0x52, then the slot as one byte: a period in which the directory had no new revision. Needs format level 11.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DirectoryPause {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(uint32, tag = "120")]
+    pub slot: u32,
+    #[prost(uint64, tag = "121")]
+    pub from_ms: u64,
+    #[prost(uint64, tag = "122")]
+    pub until_ms: u64,
+}
 /// Changes the members of the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeMembers {

@@ -2,7 +2,7 @@
 
 use crate::state_formats::samples::{at, grant, initial, material, multi, single};
 use crate::state_formats::strategies;
-use kms_core::control::identity::{IdentityChange, Position, Revision, Switch, Switched};
+use kms_core::control::identity::{IdentityChange, Pause, Position, Revision, Switch, Switched};
 use kms_core::control::{ControlBody, ControlChange, KeptProperties, RecoveryBody};
 use kms_core::disable::DisableOrder;
 use kms_core::regional::{KeyStamps, Lineage, Mark, Property, RegionalChange, Removal, Stamp};
@@ -33,10 +33,12 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
 
 pub(crate) fn control_rows() -> Vec<(&'static str, ControlChange)> {
     let revision = Revision { group_epoch: 2, at: at(3), inherited: at(1) };
+    let pause = Pause { slot: 7, from: at(1), until: at(3) };
     let switch = |of, position| ControlChange::Identity(IdentityChange::PutSwitch(Switch { of, position, at: at(3) }));
     vec![
         ("key-set-disable-order", key_set_with_order()),
         ("directory-revision", ControlChange::Identity(IdentityChange::PutRevision(revision))),
+        ("directory-pause", ControlChange::Identity(IdentityChange::PutPause(pause))),
         ("switch-of-access-key", switch(access_key(1), Position::Deleted)),
         ("switch-of-principal", switch(Switched::Principal("AIDAEXAMPLE".to_owned()), Position::Off)),
         ("switch-of-iam-api", switch(Switched::IamApi, Position::On)),
@@ -113,7 +115,9 @@ pub(crate) fn control_row() -> impl Strategy<Value = ControlChange> {
     let position = prop_oneof![Just(Position::On), Just(Position::Off), Just(Position::Deleted)];
     let switch =
         (of, position, time()).prop_map(|(of, position, at)| IdentityChange::PutSwitch(Switch { of, position, at }));
-    prop_oneof![revision, switch].prop_map(ControlChange::Identity)
+    let pause = (any::<u8>(), time(), time())
+        .prop_map(|(slot, from, until)| IdentityChange::PutPause(Pause { slot, from, until }));
+    prop_oneof![revision, switch, pause].prop_map(ControlChange::Identity)
 }
 
 pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {

@@ -101,27 +101,21 @@ impl Pass<'_> {
         let restore = |shared: Option<&SharedBackup>| {
             let terms = Terms::new(backup.signed.header.origin, Stamping::Recorded);
             let landmarks = shared.map(|state| state.landmarks([]));
-            let is_skipped = self.source.control.has_skipped(shared)?;
-            anyhow::Ok(self.source.service.restore_from(Terms {
-                is_certain: self.is_certain,
-                is_skipped,
-                landmarks,
-                ..terms
-            }))
+            self.source.service.restore_from(Terms { is_certain: self.is_certain, landmarks, ..terms })
         };
         let mut shared = Vec::new();
         if self.is_certain {
             for state in backup.shared_history() {
-                shared.push((state, restore(Some(state))?.needs_shared()));
+                shared.push((state, restore(Some(state)).needs_shared()));
             }
         }
 
-        let (keys, details) = (restore(None)?, AuditDetails::default());
+        let (keys, details) = (restore(None), AuditDetails::default());
         for batch in backup.source.batches(shared, false, &BTreeSet::new()) {
             (self.progress)();
             match batch {
                 Batch::Shared(state, parts) => {
-                    let restore = restore(Some(state))?;
+                    let restore = restore(Some(state));
                     for part in &parts {
                         let agreed = restore.plan_shared(part).iter().map(|it| it.item.to_string()).collect();
                         let items = restore.restore_shared(part, &agreed).await?;
@@ -131,7 +125,7 @@ impl Pass<'_> {
                         items.iter().for_each(|item| outcome.add_item(item));
                     }
                 }
-                Batch::EndOfShared(state) if !outcome.is_incomplete => restore(Some(state))?.finish_shared().await?,
+                Batch::EndOfShared(state) if !outcome.is_incomplete => restore(Some(state)).finish_shared().await?,
                 Batch::EndOfShared(_) => {}
                 Batch::Removals(removals) => {
                     let reports = keys.restore_removals(&removals).await?;
