@@ -30,6 +30,7 @@ mod runs;
 mod sightings;
 mod standing;
 mod status;
+mod suspicion;
 mod ticks;
 pub(crate) mod transfer;
 mod withdrawals;
@@ -148,6 +149,8 @@ pub(crate) struct Inner {
     former: watch::Sender<Option<u64>>,
     former_progress: former::FormerProgress,
     sightings: Sightings,
+    /// The leader that has contradicted its own entries.
+    suspect: watch::Sender<Option<suspicion::LeaderId>>,
     agreement: Mutex<Agreement>,
     probes: probes::ProbeBoard,
     processes: clones::Processes,
@@ -209,6 +212,7 @@ impl ControlNode {
             former: watch::Sender::default(),
             former_progress: former::FormerProgress::default(),
             sightings: Sightings::load(&log)?,
+            suspect: watch::Sender::default(),
             agreement: Mutex::default(),
             permits: Semaphore::new(PROPOSALS_MAX as usize),
             holds: Hold::default(),
@@ -342,6 +346,7 @@ impl Inner {
         spawn(Box::pin(members_file::keep(Arc::clone(self))));
         spawn(Box::pin(joining::join(Arc::clone(self))));
         spawn(Box::pin(agreement::compare_for_ever(Arc::clone(self))));
+        spawn(Box::pin(suspicion::settle(Arc::clone(self))));
         spawn(Box::pin(follow::report_changes(Arc::clone(self))));
         spawn(Box::pin(format_level::raise(Arc::clone(self))));
         spawn(Box::pin(handover::to_better_connected(Arc::clone(self))));

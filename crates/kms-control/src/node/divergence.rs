@@ -41,7 +41,7 @@ impl Inner {
     /// Checks a leader's message that names these entries of its log, and carries `entries`.
     ///
     /// # Errors
-    /// `UNAVAILABLE` if this node's log has diverged.
+    /// `UNAVAILABLE` if this node's log has diverged, or the leader is [suspected](super::suspicion).
     pub(crate) fn check_leader(&self, vote: &Vote, named: &[Option<LogId>], entries: &[Entry]) -> Result<(), Status> {
         let applied = {
             let metrics = self.raft.metrics();
@@ -52,7 +52,12 @@ impl Inner {
         if let Some(applied) = applied {
             let mut ids = named.iter().flatten().chain(entries.iter().map(|entry| &entry.log_id));
             if ids.any(|id| exclude_each_other(id, &applied)) || self.has_applied_others(entries, applied.index) {
-                self.note_divergence(applied.index);
+                self.note_contradiction(vote.leader_id, &applied);
+            }
+            if self.suspects(vote.leader_id) {
+                return Err(Status::unavailable(
+                    "this node takes no entries: the leader lacks some that it has written",
+                ));
             }
         }
         if self.has_diverged() {
@@ -84,12 +89,19 @@ impl Inner {
 
     /// Compares the entry that a leader has confirmed with the one that this node had applied before it asked. Two logs
     /// can differ although the leader's is as long.
-    pub(super) fn compare_entries(&self, confirmed: &LogId, applied_before: &LogId) {
+    pub(super) async fn check_entry(&self, confirmed: &LogId, applied_before: &LogId) -> Result<(), ControlLogError> {
+        let is_lacking = |applied: &LogId| confirmed.index < applied.index || exclude_each_other(confirmed, applied);
         // The state may have been replaced during the call.
-        let applied = self.applied_entry().filter(|now| exclude_each_other(confirmed, now));
-        if let Some(applied) = applied.filter(|_| exclude_each_other(confirmed, applied_before)) {
-            self.note_divergence(applied.index);
+        if let Some(applied) = self.applied_entry().filter(|now| is_lacking(now) && is_lacking(applied_before)) {
+            self.note_contradiction(confirmed.leader_id, &applied);
         }
+        if !self.suspects(confirmed.leader_id) {
+            return Ok(());
+        }
+
+        // A node that catches up at its start continues to wait only if it has diverged.
+        self.inquire(confirmed.leader_id).await;
+        Err(ControlLogError::NoMajority { sent: false })
     }
 
     pub(super) fn applied_entry(&self) -> Option<LogId> {
@@ -118,7 +130,7 @@ impl Inner {
         let _gone = standing.wait_for(|now| (now.doubt() == Some(Doubt::Diverged)) == wanted).await.is_err();
     }
 
-    fn note_divergence(&self, applied: u64) {
+    pub(super) fn note_divergence(&self, applied: u64) {
         if !self.joining.diverge() {
             return;
         }
@@ -157,6 +169,7 @@ impl Inner {
         self.log.set_diverged(false)?;
         self.log.barrier().await?;
         self.raft.push(self.start_raft_again().await?);
+        self.suspect.send_replace(None);
         self.joining.rewound();
         self.ports.observer.diverged(false);
         self.spawn_tasks(Vec::new());

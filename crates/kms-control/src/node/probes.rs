@@ -154,6 +154,7 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
         // Looked up each time, because the address may have changed.
         let Some(link) = inner.links.direct(node_id) else { continue };
         let digest_index = *applied.borrow_and_update();
+        let applied_entry = inner.applied_entry();
         let answer = link.probe(pb::ProbeRequest { digest_index, ..inner.probe_request(node_id) }, deadline).await;
         let round_trip = asked.elapsed();
         let problem = match &answer {
@@ -161,6 +162,9 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
             Ok(_) => Some("it answers for another cluster or node".to_owned()),
             Err(error) => Some(error.to_string()),
         };
+        if let (None, Ok(answer), Some(applied_entry)) = (&problem, &answer, &applied_entry) {
+            inner.check_probed_leader(answer, applied_entry);
+        }
         let unchanged = digest_index.filter(|_| problem.is_none() && last_index == digest_index);
         if !unchanged.zip(answer.as_ref().ok()).is_some_and(|(index, answer)| inner.is_settled(answer, index)) {
             inner.probes.note_unsettled();

@@ -190,7 +190,8 @@ impl Inner {
         let (applied, applied_entry) = (self.applied_index(), self.applied_entry());
         let (index, entry) = self.with_leader(until, |leader| Box::pin(self.read_index_at(leader))).await?;
         if let Some((entry, applied_entry)) = entry.zip(applied_entry) {
-            self.compare_entries(&entry, &applied_entry);
+            let checked = tokio::time::timeout_at(until, self.check_entry(&entry, &applied_entry)).await;
+            checked.unwrap_or(Err(ControlLogError::NoMajority { sent: false }))?;
         }
         self.check_index(index, applied)?;
         Ok(index)

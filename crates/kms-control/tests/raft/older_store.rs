@@ -305,6 +305,77 @@ async fn a_diverged_node_gives_no_vote_and_keeps_its_state_until_a_leader_answer
     cluster.register(2, 9).await;
 }
 
+/// Sends what a leader sends after it has returned to a snapshot with memory: another entry under the ID of an applied one.
+async fn contradict(cluster: &Cluster, leader: usize, follower: usize) {
+    let status = cluster.node(follower).status();
+    let (term, node_id) = (status.term, leader as u64 + 1);
+    let id = |index| Some(pb::LogId { term, node_id, index });
+    let request = pb::AppendEntriesRequest {
+        vote: Some(pb::Vote { term, node_id, committed: true }),
+        prev_log_id: id(status.applied - 1),
+        entries: vec![pb::Entry { log_id: id(status.applied), payload: Some(pb::entry::Payload::Blank(pb::Blank {})) }],
+        ..Default::default()
+    };
+
+    let answers = cluster.client_as(leader, follower).append_entries(futures::stream::iter([request])).await;
+    assert_eq!(answers.unwrap().into_inner().message().await.unwrap_err().code(), Code::Unavailable);
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_keep_their_log_and_depose_a_leader_that_has_gone_back_within_its_term() {
+    let cluster = Cluster::start().await;
+    cluster.register(0, 1).await;
+    cluster.same_state(&[0, 1, 2]).await;
+    let leader = cluster.leader_among(&[0, 1, 2]).await;
+    let [first, second] = [(leader + 1) % 3, (leader + 2) % 3];
+
+    contradict(&cluster, leader, first).await;
+    let read = cluster.node(first).read_barrier(TIMEOUT).await;
+    assert!(read.is_err(), "the leader still has a majority, but its answer does not count");
+    contradict(&cluster, leader, second).await;
+
+    cluster.leader_among(&[first, second]).await;
+    cluster.register(first, 2).await;
+    cluster.same_state(&[0, 1, 2]).await;
+    for follower in [first, second] {
+        assert_eq!(cluster.observers[follower].seen().diverged, [false; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_follows_a_majority_that_has_gone_back_and_repeated_its_term() {
+    let mut cluster = Cluster::start().await;
+    cluster.register(0, 1).await;
+    cluster.same_state(&[0, 1, 2]).await;
+    let copies = [0, 1].map(|index| copy_of(&cluster, index));
+    cluster.kill(2).await;
+
+    let mut terms = Vec::new();
+    for (key, entries) in [(2, 3), (3, 9)] {
+        for index in [0, 1] {
+            cluster.kill(index).await;
+        }
+        for index in [0, 1] {
+            restore(&mut cluster, index, &copies[index]).await;
+        }
+        // Without calls of its own, the second node cannot win.
+        cluster.cut_calls(1, 0);
+        assert_eq!(cluster.leader_among(&[0, 1]).await, 0);
+        cluster.heal();
+        terms.push(cluster.node(0).status().term);
+
+        for _ in 0..entries {
+            cluster.register(0, key).await;
+        }
+        cluster.start_node(2).await;
+        assert_eq!(registered(&*cluster.same_state(&[0, 1, 2]).await, 0), key);
+        eventually("the third node votes", || cluster.node(2).is_undoubted().then_some(())).await;
+        cluster.stores[2].barrier().unwrap();
+        cluster.kill(2).await;
+    }
+    assert_eq!(terms[0], terms[1]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_vote_that_a_founder_never_stores_is_no_evidence_of_an_older_store() {
     let mut cluster = Cluster::new();
