@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 
 from harness.checks import fail
 from harness.cluster import output_of
+from packages.tools import attempt
 
 from .ledger import SHARED, Gap
 from .reading import NoAnswer, ask, read_keys
@@ -305,12 +306,19 @@ def restore_test_on_the_share(run: Run, region: str) -> None:
     site, folder = run.site, run.site.folder(region)
     run.say(f"{region}: restore the folder into a test cluster that writes to it")
     with site.test_cluster(region) as other:
-        other.run(*restore_arguments(run, region, folder), "--new-cluster")
+        # The real Region continues to write, so the test cluster is `incomplete` from that Region's next write on.
+        restored = attempt(
+            other.binary, *restore_arguments(run, region, folder), "--new-cluster", "--cluster", other.file
+        )
+        if restored.returncode != 0 and "The folder has files of the lost cluster" not in restored.stderr:
+            fail(f"the restore into the test cluster has failed:\n{restored.stderr}")
+
         kms = other.kms(region)
         for key in kms.list_keys()["Keys"]:
             with contextlib.suppress(ClientError):
                 kms.disable_key(KeyId=key["KeyId"])
-        generation = json.loads(other.run("status", "--output", "json"))["regions"][0]["backup_folder"]["generation"]
+        status = attempt(other.binary, "status", "--output", "json", "--cluster", other.file)
+        generation = json.loads(status.stdout)["regions"][0]["backup_folder"]["generation"]
         site.until("status names the test", lambda: generation in site.command("status").output)
 
     if "--new-cluster" in (advice := site.command("status").output):
