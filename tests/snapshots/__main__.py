@@ -12,7 +12,7 @@ from harness.alone import alone
 from harness.checks import DEADLINE_SECONDS, about, eventually, fail, holds, refused
 from harness.evidence import Ciphertext, Grantee
 from harness.installed import OPERATIONS_PORT
-from harness.regions import US
+from harness.regions import EU, US
 from packages.tools import attempt
 
 from .guest import HOSTS, Guest, add_addresses, running
@@ -22,6 +22,8 @@ from .machine import PATIENCE_SECONDS
 FURTHER_CHANGES = 10
 # Each start writes a full backup, and a node keeps two of them.
 RESTARTS = 2
+# An election then takes longer than putting a snapshot back.
+SLOW_ELECTIONS = 6
 
 
 def status(guest: Guest) -> subprocess.CompletedProcess[str]:
@@ -112,6 +114,22 @@ def one_of_three_regions_merges_its_later_files() -> None:
     check_merge(regions=3)
 
 
+def a_leader_that_returns_within_its_term_is_deposed() -> None:
+    with running(BINARY, regions=3, slowdown=SLOW_ELECTIONS) as guest:
+        grantee, ciphertext = change_after_a_snapshot(guest)
+        guest.cluster.run("identity", "user", "create", "later")
+        guest.load_snapshot(keeps_folder=True)
+        make_further_changes(guest, grantee.kept.key)
+
+        eventually("another Region leads", lambda: "meridian_raft_is_leader 0" in metrics(), PATIENCE_SECONDS)
+        wait_until_healthy(guest)
+        log = (guest.cluster.directory / EU / "node.log").read_text()
+        holds("refuses that leader" in log, "the node returned before an election")
+        holds("later" in guest.cluster.run("identity", "user", "list"), "the cluster has kept its later change")
+        ciphertext.check(guest.cluster.kms(US))
+        grantee.check_revoked(guest.cluster)
+
+
 def a_region_whose_folder_went_back_stays_incomplete() -> None:
     with running(BINARY, regions=3) as guest:
         grantee, lost = change_after_a_snapshot(guest)
@@ -160,6 +178,7 @@ def a_bucket_returns_what_the_node_has_overwritten() -> None:
 SEQUENCES = {
     "one_region": a_single_region_merges_its_later_files,
     "three_regions": one_of_three_regions_merges_its_later_files,
+    "same_term": a_leader_that_returns_within_its_term_is_deposed,
     "folder_inside": a_region_whose_folder_went_back_stays_incomplete,
     "bucket": a_bucket_returns_what_the_node_has_overwritten,
 }

@@ -93,17 +93,17 @@ def add_addresses() -> None:
         call(BUSYBOX, "ip", "address", "add", f"{address}/32", "dev", "lo")
 
 
-def configure(cluster: Installed) -> None:
+def configure(cluster: Installed, slowdown: int) -> None:
     cluster.configure(US, f'[backup]\nfull_interval = "{FULL_INTERVAL_SECONDS}s"')
     timing = re.compile(r"^((?:heartbeat|election_timeout_m..)_ms = )(\d+)", re.MULTILINE)
     for region in cluster.hosts:
         file = cluster.directory / region / "node.toml"
-        text = timing.sub(lambda found: f"{found[1]}{int(found[2]) * SLOWDOWN}", file.read_text())
+        text = timing.sub(lambda found: f"{found[1]}{int(found[2]) * slowdown}", file.read_text())
         file.write_text(text.replace(f'listen = "{HOSTS[US]}', 'listen = "0.0.0.0'))
 
 
 @contextmanager
-def running(binary: str, regions: int) -> Iterator[Guest]:
+def running(binary: str, regions: int, slowdown: int = SLOWDOWN) -> Iterator[Guest]:
     """Runs a cluster of so many Regions. A failure gets the guest's backup files and its log."""
     hosts = dict(list(HOSTS.items())[:regions])
     with tempfile.TemporaryDirectory(prefix="meridian-snapshots-") as temporary:
@@ -114,7 +114,7 @@ def running(binary: str, regions: int) -> Iterator[Guest]:
 
         options = ["--backup-recipient", str(work / "keys/recipient.pub"), "--backup-directory", str(folder)]
         with Installed(binary, hosts, "prod", *options) as cluster:
-            configure(cluster)
+            configure(cluster, slowdown)
             machine = Machine(work, HOSTS[US], [API_PORT, GRPC_PORT, OPERATIONS_PORT])
             guest = Guest(cluster, machine, folder)
             try:
