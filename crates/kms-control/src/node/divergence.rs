@@ -99,7 +99,7 @@ impl Inner {
             return Ok(());
         }
 
-        // A node that catches up at its start continues to wait only if it has diverged.
+        // `catch_up` waits for the leader's state only after a divergence, so that must be decided before this read fails.
         self.inquire(confirmed.leader_id).await;
         Err(ControlLogError::NoMajority { sent: false })
     }

@@ -55,7 +55,7 @@ impl Inner {
         *self.suspect.borrow() == Some(leader)
     }
 
-    /// Records a divergence if a majority follows the suspected leader, and none has this node's log.
+    /// Records a divergence if a majority follows the suspected leader, and no majority has this node's log.
     pub(super) async fn inquire(&self, leader: LeaderId) {
         let Some((applied, link)) = self.applied_entry().zip(self.links.get(leader.node_id)) else { return };
         // A member with the true log answers heartbeats until it notices too, so the leader's majority alone proves nothing.
