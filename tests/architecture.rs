@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 31] = [
+const OURS: [(&str, &[&str]); 32] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -24,7 +24,7 @@ const OURS: [(&str, &[&str]); 31] = [
     ("kms-files", &[]),
     ("kms-platform", &[]),
     ("kms-tls", &["kms-files", "kms-platform", "kms-types"]),
-    ("kms-audit", &["kms-types"]),
+    ("kms-audit", &["kms-crypto", "kms-types"]),
     ("kms-figures", &["kms-types"]),
     ("kms-proto", &["kms-core", "kms-types"]),
     ("kms-backup", &["kms-core", "kms-crypto", "kms-proto", "kms-types"]),
@@ -70,6 +70,7 @@ const OURS: [(&str, &[&str]); 31] = [
         ],
     ),
     ("kms-aws-client", &["kms-client", "kms-crypto", "kms-files", "kms-proto", "kms-types"]),
+    ("kms-mirror", &["kms-audit", "kms-client", "kms-proto", "kms-types"]),
     ("kms-console", &["kms-audit", "kms-client", "kms-proto", "kms-types"]),
     (
         "meridian",
@@ -89,6 +90,7 @@ const OURS: [(&str, &[&str]); 31] = [
             "kms-files",
             "kms-http",
             "kms-kubernetes",
+            "kms-mirror",
             "kms-node",
             "kms-policy",
             "kms-proto",

@@ -68,11 +68,18 @@ SCRIPTS = {
     "acceptance.agent_checks": ["MERIDIAN"],
     # Compares `meridian readiness` with real calls: for each cause, for different files, and for drawn policies.
     "acceptance.readiness": ["MERIDIAN"],
+    "acceptance.readiness_harm": ["MERIDIAN"],
     "acceptance.readiness_trust": ["MERIDIAN"],
     "acceptance.readiness_seeds": ["MERIDIAN"],
     "acceptance.readiness_summaries": ["MERIDIAN"],
+    # Compares a company's forecast with a real kill, and runs the printed repairs.
+    "acceptance.readiness_company": ["MERIDIAN"],
+    # Archives audit records while the share is not mounted.
+    "acceptance.absent_share": ["MERIDIAN"],
     # Compares, copies and replicates the properties of keys.
     "acceptance.key_sets": ["MERIDIAN"],
+    # Copies grants and repeats revocations, also after outages.
+    "acceptance.grant_sync": ["MERIDIAN"],
     # Disables a key while Regions are dead, frozen or restored.
     "acceptance.disable_everywhere": ["MERIDIAN"],
     # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.

@@ -67,15 +67,26 @@ step_agent() {
   python -m acceptance.scenarios "$TARGET/release/meridian" --agent
 }
 
-# Measures the forecast and `keys diff`, and compares 30 further seeds with real calls. Takes 25 min.
+# Counts the audit records that an idle agent causes. Takes 65 min, and almost no processor time.
+# Run it after a change of the agent's checks or probes.
+step_idle() {
+  python_environment
+  step_release
+  python -m benchmarks.agent_idle "$TARGET/release/meridian"
+}
+
+# Measures the forecast, `keys diff` and `keys sync`, and compares further seeds and companies with real calls. Takes 35 min.
 # Run it after a change of access decisions, audit records of calls, or the forecast.
 step_readiness() {
   command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
   python_environment
   step_release
   python -m benchmarks.readiness_cost "$TARGET/release/meridian"
+  python -m benchmarks.readiness_grants "$TARGET/release/meridian"
   python -m benchmarks.key_diff_cost "$TARGET/release/meridian"
+  python -m benchmarks.grant_sync_cost "$TARGET/release/meridian"
   python -m acceptance.readiness_seeds "$TARGET/release/meridian" {4..33}
+  for seed in 2 3 4; do python -m acceptance.readiness_company "$TARGET/release/meridian" "$seed"; done
 }
 
 # Measures multi-Region keys beside puts in Debian's etcd, for docs/performance.md. Takes 2 min.

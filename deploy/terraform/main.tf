@@ -129,6 +129,9 @@ resource "aws_kms_key" "primary" {
   enable_key_rotation     = true
   policy                  = local.key_policy
   deletion_window_in_days = 7
+
+  # Otherwise an apply would undo `meridian keys disable --everywhere`.
+  lifecycle { ignore_changes = [is_enabled] }
 }
 
 resource "aws_kms_replica_key" "eu" {
@@ -137,6 +140,8 @@ resource "aws_kms_replica_key" "eu" {
   description             = var.name
   policy                  = local.key_policy
   deletion_window_in_days = 7
+
+  lifecycle { ignore_changes = [enabled] }
 }
 
 resource "aws_kms_replica_key" "ap" {
@@ -145,6 +150,8 @@ resource "aws_kms_replica_key" "ap" {
   description             = var.name
   policy                  = local.key_policy
   deletion_window_in_days = 7
+
+  lifecycle { ignore_changes = [enabled] }
 }
 
 resource "aws_kms_alias" "us" {

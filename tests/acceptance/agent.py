@@ -30,7 +30,7 @@ from botocore.exceptions import ClientError
 from harness import issuer
 from harness.agent import Agent, Proxy, clean_environment, frozen
 from harness.alone import alone
-from harness.checks import about, claim, equal, fail, holds, refused, run
+from harness.checks import about, claim, equal, eventually, fail, holds, refused, run
 from harness.cluster import COMMAND_SECONDS, output_of
 from harness.installed import API_PORT, Installed
 from harness.page import blocks
@@ -162,16 +162,24 @@ def it_refuses_to_start_where_plaintext_would_leave_the_machine_without_tls():
 
 
 @claim
-def it_sends_nothing_to_a_region_whose_certificate_it_cannot_verify_until_sighup_brings_the_authority():
+def it_sends_nothing_to_a_region_whose_certificate_it_cannot_verify_until_its_file_has_the_authority():
     with Installed(cluster.binary, HOSTS) as unrelated:
         (work / "trusted.pem").write_bytes(unrelated.authority.read_bytes())
     with Agent(cluster, PATIENT, f"--ca={work / 'trusted.pem'}") as agent:
         unavailable("invalid peer certificate", agent.client().encrypt, KeyId=key, Plaintext=PLAIN)
         equal([agent.get("/readyz")[0], agent.get("/healthz")[0]], [503, 200])
         (work / "trusted.pem").write_bytes(cluster.authority.read_bytes())
-        agent.process.send_signal(signal.SIGHUP)
         agent.await_usable(US)
         equal(agent.get("/readyz")[0], 200)
+
+        (work / "trusted.pem").write_text("-----BEGIN CERTIFICATE-----\n")
+        eventually("a warning", lambda: agent.lines("the authorities cannot be read again; the former ones stay"))
+        # A change gets a new connection.
+        agent.client().create_key()
+
+        (work / "trusted.pem").write_bytes(cluster.authority.read_bytes())
+        agent.process.send_signal(signal.SIGHUP)
+        eventually("a reload", lambda: agent.lines("access keys and authorities were read again"))
 
 
 @claim

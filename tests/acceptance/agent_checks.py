@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -316,6 +317,132 @@ def a_program_avoids_the_proxy_and_has_the_agent_until_it_ends():
         agent.stdout.readline()
         agent.terminate()
         equal((agent.wait(COMMAND_SECONDS), proxy.bodies), (7, []))
+
+
+@claim
+def a_region_without_the_alias_is_passed_over_although_it_denies_the_call():
+    key = company.key(EU, AP, alias="alias/partial")
+    company.admin[EU].delete_alias(AliasName="alias/partial")
+    caller = company.user("one-key", allow("kms:Encrypt", Resource=arn("*", key)))
+    equal(encrypt(company.client(caller, EU), "alias/partial"), "AccessDeniedException")
+
+    withdrawn = key_policy(allow("kms:Encrypt", Effect="Deny", Principal="*"))
+    for policy, expected, regions in ((key_policy(), "ok", [AP]), (withdrawn, "ThrottlingException", [])):
+        company.admin[EU].put_key_policy(KeyId=key, Policy=policy)
+        for is_alias_known in (True, False):
+            with about(f"{expected}, {is_alias_known=}"), behind_agent(caller) as (agent, kms, proxies):
+                if is_alias_known:
+                    equal(encrypt(kms, "alias/partial"), "ok")
+                proxies[US].fault = THROTTLED
+                equal((encrypt(kms, "alias/partial"), bool(proxies[AP].seen)), (expected, bool(regions)))
+                equal(agent.status()[1][0]["regions"], regions)
+
+
+@claim
+def a_new_agent_passes_over_a_region_without_the_key_although_it_denies_the_call():
+    for replicas, expected in (((AP,), "ok"), ((EU, AP), "ThrottlingException")):
+        key = company.key(*replicas)
+        company.grant(key, "user/grantee", US, AP)
+        with about(f"replicas in {replicas}"), behind_agent(grantee) as (_, kms, proxies):
+            proxies[US].fault = THROTTLED
+            equal(encrypt(kms, key), expected)
+
+
+@claim
+def a_new_agent_passes_over_a_region_whose_alias_names_its_own_disabled_key():
+    company.key(AP, alias="alias/shadowed")
+    company.admin[EU].create_alias(AliasName="alias/shadowed", TargetKeyId=(own := create(company.admin[EU])))
+    company.admin[EU].disable_key(KeyId=own)
+    with behind_agent(narrow) as (_, kms, proxies):
+        proxies[US].fault = THROTTLED
+        equal(encrypt(kms, "alias/shadowed"), "ok")
+
+
+@claim
+def home_gets_no_dry_run_of_a_use_that_cannot_leave_it():
+    single, unreplicated, granted_at_home = create(company.admin[US]), company.key(), company.key(EU, AP)
+    for key in (single, unreplicated, granted_at_home):
+        company.grant(key, "user/grantee", US)
+
+    def dry_runs(proxy):
+        return {json.loads(body)["KeyId"] for body in proxy.bodies if b"DryRun" in body}
+
+    with behind_agent(grantee) as (agent, kms, proxies):
+        for key in (single, unreplicated, granted_at_home):
+            equal({encrypt(kms, key, order=str(number)) for number in range(3)}, {"ok"})
+        eventually("three warnings", lambda: len(agent.lines("a use cannot fail over")) == 3)
+        equal(dry_runs(proxies[US]), set())
+        equal({use["caller"] for use in agent.status()[1]}, {"user/grantee"})
+        equal([dry_runs(proxies[US]), dry_runs(proxies[EU])], [{granted_at_home}, {granted_at_home, unreplicated}])
+
+        company.grant(granted_far := company.key(EU, AP), "user/grantee", US, AP)
+        equal(encrypt(kms, granted_far), "ok")
+        eventually("home checks a use that one Region serves", lambda: granted_far in dry_runs(proxies[US]))
+
+
+def through_agent(*arguments, **variables):
+    settings = clean_environment(AWS_CONFIG_FILE=str(cluster.directory / "aws.config")) | variables
+    command = [cluster.binary, "agent", *arguments]
+    return subprocess.run(
+        command, env=settings, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=COMMAND_SECONDS
+    )
+
+
+@claim
+def kms_only_leaves_other_services_alone_and_their_calls_get_a_hint_without_it():
+    def endpoints(**variables):
+        printed = through_agent("--kms-only", "--", "env", **variables).stdout
+        return dict(re.findall(r"^(AWS_ENDPOINT_URL\w*|AWS\w*_REGION)=(http://127.0.0.1|.*)", printed, re.MULTILINE))
+
+    kms = {"AWS_ENDPOINT_URL_KMS": "http://127.0.0.1"}
+    own = {"AWS_ENDPOINT_URL": "own", "AWS_ENDPOINT_URL_STS": "own", "AWS_REGION": EU}
+    equal(endpoints(), kms)
+    equal(endpoints(AWS_ROLE_ARN=worker), kms | {"AWS_ENDPOINT_URL_STS": "http://127.0.0.1"})
+    equal(endpoints(AWS_ROLE_ARN=worker, **own), kms | own)
+    warning = through_agent("--kms-only", "--", "true", AWS_USE_FIPS_ENDPOINT="true").stderr
+    holds("without AWS_USE_FIPS_ENDPOINT" in warning, warning)
+
+    program = "import boto3; boto3.client('s3').put_object(Bucket='orders', Key='one', Body=b'x')"
+    done = through_agent("--", sys.executable, "-c", program)
+    holds(done.returncode == 1 and "--kms-only" in done.stderr and '"s3"' in done.stderr, done.stderr)
+
+
+@claim
+def a_program_inherits_none_of_the_agents_limits():
+    lower = "ulimit -Sn 512; ulimit -Sl 64; ulimit -Sc $(ulimit -Hc)"
+    show = "sh -c 'cat /proc/self/limits; grep -i thp_ /proc/self/status'"
+    settings = clean_environment(AWS_CONFIG_FILE=str(cluster.directory / "aws.config"))
+    direct, behind = (
+        subprocess.run(
+            ["sh", "-c", f"{lower}; {wrapper} {show}", cluster.binary],
+            env=settings,
+            capture_output=True,
+            check=True,
+            timeout=COMMAND_SECONDS,
+        )
+        for wrapper in ("", '"$0" agent --')
+    )
+    equal(behind.stdout, direct.stdout)
+
+    # An agent that answers has set its own limits.
+    own = through_agent("--", "sh", "-c", '"$0" agent status; cat /proc/$PPID/limits', cluster.binary).stdout
+    holds(re.search(r"core file size +0 +0 ", own), own)
+
+
+@claim
+def the_aws_cli_fails_over_with_the_session_of_an_earlier_run():
+    config = profile("profile base", cluster.credentials())
+    config += f"[profile job]\nrole_arn = {worker}\nsource_profile = base\n"
+    variables = {"HOME": cluster.work.name, "AWS_CONFIG_FILE": company.write("cli.config", config)}
+    proxies = [Proxy(cluster, region) for region in (US, EU)]
+    options = ["--kms-only", "--profile=job", "--patience=10s", *(proxy.option for proxy in proxies)]
+    command = [sys.executable, "-m", "awscli", "kms", "encrypt", "--key-id", app, "--plaintext", "x"]
+
+    for fault in (None, THROTTLED):
+        proxies[0].fault = fault
+        done = through_agent(*options, "--", *command, **variables)
+        equal(done.returncode, 0, done.stderr)
+    equal([proxy.seen for proxy in proxies], [["", "Encrypt", "Encrypt"], ["Encrypt"]], "one session, two calls")
 
 
 @claim

@@ -73,6 +73,7 @@ def disable(name: str, *unconfirmed: str) -> dict[str, str | None]:
     done = command("keys", "disable", name, "--everywhere", "--yes", "--output", "json")
     equal(done.returncode, UNAVAILABLE if unconfirmed else 0, done.stderr)
     holds(all(f"not confirmed by {region}" in done.stderr for region in unconfirmed), done.stderr)
+    holds("Terraform" in done.stderr, done.stderr)
     result = json.loads(done.stdout)
     equal(result["unconfirmed_regions"], list(unconfirmed))
     return {holder["region"]: holder["key_state"] for holder in result["regions"]}

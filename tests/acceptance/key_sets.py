@@ -8,11 +8,13 @@ The cluster is from `meridian init`. Real calls by users with narrow permissions
 import json
 import os
 import pty
+import shutil
 import signal
 import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 from pathlib import Path
 
 from botocore.exceptions import ClientError
@@ -56,11 +58,12 @@ def client(service, region, user):
     )
 
 
-def create_user(name, *statements):
-    cluster.run("identity", "user", "create", name)
+def create_user(name, *statements, account=ACCOUNT):
+    user = (name, "--account", account)
+    cluster.run("identity", "user", "create", *user)
     if statements:
-        cluster.run("identity", "policy", "put", name, "own", "--document", in_file(*statements))
-    made = json.loads(cluster.run("identity", "access-key", "create", name, "--output", "json"))
+        cluster.run("identity", "policy", "put", *user, "own", "--document", in_file(*statements))
+    made = json.loads(cluster.run("identity", "access-key", "create", *user, "--output", "json"))
     access_keys[name] = {f"aws_{member}": made[member] for member in ("access_key_id", "secret_access_key")}
     for region in HOSTS:
         eventually(f"{region} knows {name}", client("sts", region, name).get_caller_identity)
@@ -207,6 +210,53 @@ def nothing_is_removed_or_repointed_without_a_request():
 
 
 @claim
+def the_plan_names_the_users_of_a_key_that_loses_an_alias():
+    key, former = key_in(EU), create(admin[EU], Policy=document(ROOT, allow("local")))
+    admin[US].create_alias(AliasName="alias/taken", TargetKeyId=key)
+    admin[EU].create_alias(AliasName="alias/taken", TargetKeyId=former)
+    holds(may_encrypt("local", EU, "alias/taken"), "the alias does not work")
+
+    (change,) = sync(key, "--repoint")["plan"]["changes"]
+    (loss,) = [entry for entry in change["losses"] if entry["principal"].endswith("/local")]
+    equal(loss["conditions"], [f"the request names the key {former} as alias/taken"])
+    holds(not may_encrypt("local", EU, "alias/taken"), "the alias has not moved")
+
+
+@claim
+def the_plan_names_the_roles_whose_access_depends_on_a_changed_tag():
+    trust = in_file({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": IAM + "user/ada"}})
+    cluster.run("identity", "role", "create", "by-unit", "--trust", trust)
+    own_unit = {"StringEquals": {"aws:ResourceTag/unit": "${aws:PrincipalTag/unit}"}}
+    policy = in_file(ENCRYPT | {"Condition": own_unit})
+    cluster.run("identity", "policy", "put", "by-unit", "own", "--role", "--document", policy)
+    key = key_in(EU, Tags=[{"TagKey": "unit", "TagValue": "fraud"}])
+
+    def effect():
+        (change,) = report("sync", key, "--from", US, "--plan")["plan"]["changes"]
+        entries = (change["gains"], change["losses"])
+        return [[(names([entry]), entry["conditions"][0].split()[-1]) for entry in side] for side in entries]
+
+    eventually(f"{EU} knows the policy", lambda: effect() == [[({"by-unit"}, '"fraud"')], []])
+    admin[EU].tag_resource(KeyId=key, Tags=[{"TagKey": "unit", "TagValue": "risk"}])
+    equal(effect(), [[({"by-unit"}, '"fraud"')], [({"by-unit"}, '"risk"')]])
+
+
+@claim
+def a_sync_changes_nothing_for_a_key_of_another_account():
+    create_user("owner", ENCRYPT | {"Action": ["kms:*", "iam:CreateServiceLinkedRole"]}, account="444455556666")
+    owner = {region: client("kms", region, "owner") for region in (US, EU)}
+    ours, theirs = key_in(EU), create(owner[US], MultiRegion=True)
+    replicate(owner[US], owner[EU], theirs)
+    admin[EU].create_alias(AliasName="alias/app", TargetKeyId=ours)
+    owner[EU].create_alias(AliasName="alias/app", TargetKeyId=theirs)
+
+    holds("444455556666" in sync(theirs, "--remove", code=1)["failed"][0]["error"], "the account is not named")
+    equal((state(admin[EU], "alias/app"), state(owner[EU], "alias/app")), ("Enabled", "Enabled"))
+    sync(theirs, "--remove", user="owner")
+    equal((report("diff", theirs), state(admin[EU], "alias/app")), ([], "Enabled"))
+
+
+@claim
 def a_new_user_with_a_deleted_users_name_gains_nothing():
     cluster.run("identity", "user", "create", "former")
     key = key_in(EU, Policy=document(ROOT, allow("former"), allow("ada")))
@@ -221,10 +271,8 @@ def a_new_user_with_a_deleted_users_name_gains_nothing():
     equal(report("diff", key), [])
 
 
-@claim
-def a_key_that_changes_during_the_question_is_not_copied():
-    key = key_in(EU)
-    original = grant(key, "bob")
+def sync_with_a_change_during_the_question(key, change):
+    """Returns the exit code."""
     keyboard, terminal = pty.openpty()
     pipes = {"stdin": terminal, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
     with (
@@ -232,11 +280,29 @@ def a_key_that_changes_during_the_question_is_not_copied():
         open(keyboard, "wb", 0) as typed,
     ):
         holds(any("Type yes" in line for line in command.stdout), "the command does not ask")
-        admin[US].revoke_grant(KeyId=key, GrantId=original)
-        grant(key, "ada")
+        change()
         typed.write(b"yes\n")
-        equal(command.wait(COMMAND_SECONDS), 1)
-    equal(grants(key, EU), [])
+        return command.wait(COMMAND_SECONDS)
+
+
+@claim
+def only_the_agreed_steps_that_are_still_needed_are_made():
+    key = key_in(EU)
+    revoked, kept = grant(key, "bob"), grant(key, "local")
+
+    def change_grants():
+        admin[US].revoke_grant(KeyId=key, GrantId=revoked)
+        grant(key, "ada")
+
+    equal(sync_with_a_change_during_the_question(key, change_grants), 0)
+    equal([copy["GrantId"] for copy in grants(key, EU)], [kept])
+
+    def admit_bob():
+        admin[EU].put_key_policy(KeyId=key, Policy=document(ROOT, allow("bob")))
+
+    admin[US].put_key_policy(KeyId=key, Policy=document(ROOT, allow("ada")))
+    equal(sync_with_a_change_during_the_question(key, admit_bob), 1)
+    holds(may_encrypt("bob", EU, key), "bob has lost access that the plan did not name")
 
 
 @claim
@@ -322,6 +388,31 @@ def a_use_in_any_region_counts():
     half_of_their_age = f"{int((time.monotonic() - created_at) * 500)}ms"
     equal(unused(half_of_their_age) & {idle, used_elsewhere}, {idle})
     equal(unused("90d"), set())
+
+
+@claim
+def an_older_copy_does_not_show_that_a_key_is_unused():
+    data, snapshot = cluster.directory / AP / "data", Path(cluster.work.name) / "snapshot"
+    key = key_in(AP)
+    key_created_at = time.monotonic()
+    cluster.stop(AP)
+    shutil.copytree(data, snapshot)
+    cluster.start(AP)
+    before_use = time.monotonic()
+    used_at = datetime.now(UTC)
+    eventually("the key works", lambda: admin[AP].encrypt(KeyId=key, Plaintext=b"x"))
+    eventually("the Regions have a leader", key_in)
+
+    cluster.stop(AP)
+    shutil.rmtree(data)
+    snapshot.rename(data)
+    cluster.start(AP)
+    eventually("the copy is reviewed", lambda: admin[AP].get_key_last_usage(KeyId=key)["TrackingStartDate"] > used_at)
+    diff = invocation("diff", key)
+    eventually("the Region lists its keys", lambda: subprocess.run(**diff, capture_output=True).returncode == 0)
+    # This period begins after the key's creation, and before its use.
+    period = f"{int((time.monotonic() - (key_created_at + before_use) / 2) * 1000)}ms"
+    equal((key in unused(period), key in unused("1ms")), (False, True))
 
 
 @claim

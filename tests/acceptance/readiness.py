@@ -8,10 +8,12 @@ import shlex
 import signal
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 from pathlib import Path
 
 from harness import issuer
-from harness.agent import clean_environment, frozen
+from harness.agent import Agent, clean_environment, frozen
 from harness.alone import alone
 from harness.checks import claim, equal, eventually, holds, run
 from harness.cluster import COMMAND_SECONDS, Cluster, die_with_parent
@@ -19,7 +21,7 @@ from harness.company import HOSTS, IAM, Company, allow, credentials_of, document
 from harness.importing import import_material
 from harness.installed import Installed
 from harness.page import blocks
-from harness.regions import ACCOUNT, AP, EU, US, arn, create, replicate
+from harness.regions import ACCOUNT, AP, EU, US, arn, create, replicate, session
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "readiness.md"
 LOCAL = ("local", "a-secret-of-one-region-only")
@@ -50,6 +52,12 @@ def forecast(*options):
 
 def by_caller(*options):
     return {use["caller"]: use for use in forecast(f"--without={US}", *options)[1]["uses"]}
+
+
+def repair(use):
+    settings = clean_environment(AWS_CONFIG_FILE=str(cluster.directory / "aws.config"))
+    words = [cluster.binary, *shlex.split(use["repair"].partition("meridian ")[2]), "--yes"]
+    subprocess.run(words, env=settings, check=True, capture_output=True, timeout=COMMAND_SECONDS)
 
 
 def uses(caller, credentials, key):
@@ -164,6 +172,109 @@ def a_call_that_home_now_denies_is_no_use_but_is_named_if_others_allow_it():
     found = forecast("--principal=former")[1]
     equal((found["uses"], [(it["key"], it["regions"]) for it in found["allowed_elsewhere"]]), ([], [(key, [EU])]))
 
+    eu.disable_key(KeyId=key)
+    table = company.command("readiness", "--principal=former").stdout
+    holds("refused at home today" in table and f"The key's state in {US} is Disabled." in table, table)
+    equal(forecast("--principal=former")[1]["allowed_elsewhere"], [])
+
+
+@claim
+def a_deleted_user_is_named_and_none_of_its_calls_counts():
+    uses("user/left", credentials := company.user("left", allow()), company.key(EU))
+    company.client(credentials).list_aliases()
+    equal({use["operation"] for use in forecast("--principal=left")[1]["uses"]}, {"Encrypt", "ListAliases"})
+
+    cluster.run("identity", "user", "delete", "left", "--yes")
+    company.user("successor")
+    found = forecast("--principal=left")[1]
+    equal((found["uses"], [it["operation"] for it in found["refused_at_home"]]), ([], ["Encrypt"]))
+
+
+@claim
+def no_command_returns_a_revoked_grant():
+    key, credentials = company.key(EU), company.user("revoked")
+    company.grant(key, "user/revoked", US)
+    uses("user/revoked", credentials, key)
+    repair(by_caller("--principal=revoked")["user/revoked"])
+
+    eu.revoke_grant(KeyId=key, GrantId=eu.list_grants(KeyId=key)["Grants"][0]["GrantId"])
+    advice = by_caller("--principal=revoked")["user/revoked"]["repair"]
+    holds("revoked on purpose" in advice and "meridian" not in advice, advice)
+
+
+@claim
+def no_command_gives_a_bystander_access():
+    key, credentials = company.key(EU), company.user("worker")
+    company.user("bystander")
+    for caller in ("user/worker", "user/bystander"):
+        company.grant(key, caller, US)
+    uses("user/worker", credentials, key)
+
+    advice = by_caller("--principal=worker")["user/worker"]["repair"]
+    holds("also give access to user/bystander" in advice and "meridian" not in advice, advice)
+
+
+@claim
+def two_commands_for_one_key_take_no_access_together():
+    by_tag = {"StringEquals": {"aws:ResourceTag/team": "eu"}}
+    european = company.user("european", allow(Condition=by_tag))
+    by_policy, tagged = company.user("by-policy"), {"StringEquals": {"aws:ResourceTag/team": "us"}}
+    by_other_tag = company.user("by-tag", allow(Condition=tagged))
+    key = company.key(EU)
+    for kms, team, user in ((us, "us", "by-policy"), (eu, "eu", "european")):
+        kms.put_key_policy(KeyId=key, Policy=key_policy(allow("kms:Encrypt", Principal={"AWS": f"{IAM}user/{user}"})))
+        kms.tag_resource(KeyId=key, Tags=[{"TagKey": "team", "TagValue": team}])
+    uses("user/by-policy", by_policy, key)
+    uses("user/by-tag", by_other_tag, key)
+
+    found = by_caller(f"--key={key}")
+    equal(set(found), {"user/by-policy", "user/by-tag"})
+    for use in found.values():
+        if "meridian " in use["repair"]:
+            repair(use)
+    equal(outcome(company.client(european, EU).encrypt, KeyId=key, Plaintext=b"x"), "ok")
+
+
+@claim
+def a_stale_copy_of_its_grant_does_not_hide_a_job():
+    key, credentials = company.key(EU), company.user("nightly")
+    for is_copied in (False, True):
+        grant = us.create_grant(KeyId=key, GranteePrincipal=IAM + "user/nightly", Operations=["Encrypt"])
+        uses("user/nightly", credentials, key)
+        if is_copied:
+            repair(by_caller("--principal=nightly")["user/nightly"])
+        us.revoke_grant(KeyId=key, GrantId=grant["GrantId"])
+    equal(by_caller("--principal=nightly")["user/nightly"]["verdict"], "stops")
+
+
+@claim
+def one_relayed_call_shows_that_a_caller_is_behind_the_agent():
+    key, (access_key, secret) = company.key(EU, AP), company.user("short")
+    company.grant(key, "user/short", US)
+    with Agent(cluster, AWS_ACCESS_KEY_ID=access_key, AWS_SECRET_ACCESS_KEY=secret) as agent:
+        agent.client(credentials=(access_key, secret)).encrypt(KeyId=key, Plaintext=b"x")
+
+    # The agent has never checked home, because no other Region served the use.
+    company.grant(key, "user/short", AP)
+    use = by_caller("--principal=short")["user/short"]
+    equal((use["is_behind_agent"], use["verdict"]), (True, "stops"))
+
+
+@claim
+def an_expected_name_of_two_accounts_excuses_neither():
+    for account in (ACCOUNT, "444455556666"):
+        kms = company.client(company.user("twin", allow(), account=account))
+        kms.create_alias(AliasName="alias/twin", TargetKeyId=create(kms))
+        kms.encrypt(KeyId="alias/twin", Plaintext=b"x")
+
+    def expected(entry):
+        file = company.write("twin.toml", f"[[use]]\n{entry}")
+        found = forecast(f"--without={US}", "--principal=twin", f"--expected={file}")[1]["uses"]
+        return {use["principal"] for use in found if use["is_expected"]}
+
+    equal([expected('key = "alias/twin"'), expected('principal = "twin"')], [set(), set()])
+    equal(expected(f'principal = "{IAM}user/twin"'), {IAM + "user/twin"})
+
 
 @claim
 def a_chain_of_roles_stops_with_its_first_link():
@@ -204,15 +315,15 @@ def a_silent_region_makes_unknown_only_what_it_could_change():
 @claim
 def the_printed_commands_repair_the_applications():
     found = by_caller()
-    settings = clean_environment(AWS_CONFIG_FILE=str(cluster.directory / "aws.config"))
     for caller in REPAIRED_BY_COMMAND:
-        words = shlex.split(found[caller]["repair"].partition("meridian ")[2])
-        subprocess.run(
-            [cluster.binary, *words, "--yes"], env=settings, check=True, capture_output=True, timeout=COMMAND_SECONDS
-        )
+        repair(found[caller])
 
     found = by_caller()
-    equal({(found[caller]["verdict"], calls[caller](EU)) for caller in REPAIRED_BY_COMMAND}, {("continues", "ok")})
+    for caller in REPAIRED_BY_COMMAND:
+        # In eu-west-1 the alias belongs to another key, which keeps it.
+        region = AP if caller == "role/alias" else EU
+        equal((found[caller]["verdict"], calls[caller](region)), ("continues", "ok"), caller)
+    holds(calls["role/alias"](EU) == "ok" and found["role/alias"]["regions"][0]["verdict"] == "stops", "no repoint")
 
 
 @claim
@@ -233,10 +344,15 @@ def a_mirror_has_the_calls_of_a_dead_region_and_a_failover_needs_none():
 
     equal(forecast(f"--without={US}")[0], 69)
     after = by_caller(f"--mirror={mirror}")
+    # Only a live home can say that the job's grant has ended.
+    equal([before.pop("user/nightly")["verdict"], after["user/nightly"]["verdict"]], ["stops", "unknown"])
     # The administrator has begun the sessions, and only a live home can compare its secret in the differing files.
-    doubt = f"The credentials in principals.toml in {EU} may differ from those in {US}."
     for caller, use in before.items():
+        region = AP if caller == "role/alias" else EU
+        doubt = f"The credentials in principals.toml in {region} may differ from those in {US}."
         equal(after[caller]["cause"], use["cause"] or (doubt if caller.startswith("role/") else None), caller)
+    holds(not any("meridian " in (use["repair"] or "") for use in after.values()), "no command needs the dead Region")
+
     moved = cluster.run("promote", f"--from={US}", "--yes")
     holds("Applications" in moved and "has moved" in moved, moved)
 
@@ -261,8 +377,52 @@ def a_drill_shows_a_denied_application_beside_its_forecast():
     equal(
         [billing["forecast"]["verdict"], billing["observed"]], ["stops", f"{EU} refused it with AccessDeniedException."]
     )
+    equal(impact["applications"]["unproven_count"], 0, "each instance of role/Shop has a session name of its own")
     holds("Billing" in str(impact["principals"]), "a denied call is no failover")
     holds("Every promise was kept" not in (work / "drill" / "drill.html").read_text(), "the page's headline")
+
+
+@claim
+def a_drill_does_not_take_the_calls_of_another_instance_for_a_failover():
+    policy = f"policies.use = '{document(allow('kms:Encrypt'))}'"
+    seed = f"""key = [{{aliases = ['alias/app']}}, {{aliases = ['alias/side']}}]
+        user = [{{name = 'orders', {policy}}}]
+        role = [{{name = 'sound', {policy}}}, {{name = 'late', {policy}}}, {{name = 'pair', {policy}}}]"""
+    with Cluster(cluster.binary, "--seed", company.write("seed.toml", seed)) as local, ThreadPoolExecutor() as pool:
+        made = json.loads(local.run("identity", "access-key", "create", "orders", "--output=json"))
+        orders = (made["access_key_id"], made["secret_access_key"])
+        sts = session(US).client("sts", endpoint_url=local.endpoint)
+
+        def assume(role, name):
+            return credentials_of(sts.assume_role(RoleArn=f"{IAM}role/{role}", RoleSessionName=name))
+
+        def call(credentials, region, key="alias/app"):
+            return partial(company.client(credentials, region, url=local.endpoint).encrypt, KeyId=key, Plaintext=b"x")
+
+        sound, moving, staying = assume("sound", "one"), assume("pair", "moving"), assume("pair", "staying")
+        at_home = [call(caller, US) for caller in (orders, sound, moving, staying, assume("late", "home"))]
+        for encrypt in (*at_home, call(staying, US, "alias/side"), call(orders, EU)):
+            eventually("the instance works", encrypt)
+        elsewhere = [call(caller, EU) for caller in (orders, sound, moving, assume("late", "nightly"))]
+
+        options = ("--key=alias/app", f"--from={US}", f"--to={EU}", "--hold=4s", "--callers=1", "--output=json")
+        drill = pool.submit(local.run, "drill", "region-loss", *options)
+        while not wait([drill], timeout=0.2).done:
+            if outcome(at_home[0]) != "ok":
+                for encrypt in elsewhere:
+                    encrypt()
+
+    uses = json.loads(drill.result())["impact"]["applications"]["uses"]
+    observed = {(use["forecast"]["caller"], use["forecast"]["key"]): use["observed"] for use in uses}
+    reasons = {
+        ("user/orders", "alias/app"): f"it called {EU} before the outage too",
+        ("role/late", "alias/app"): f"{EU} served a session or address",
+        ("role/pair", "alias/app"): "only some of its sessions",
+        ("role/pair", "alias/side"): "only other calls",
+    }
+    equal(set(observed), set(reasons))
+    for use, reason in reasons.items():
+        holds(observed[use].startswith(f"Not proven: {reason}"), observed[use])
 
 
 def prepare():

@@ -199,6 +199,9 @@ def compare(company, seed):
 
     forecast = json.loads(company.command("readiness", f"--without={US}", "--output=json").stdout)
     uses = own(forecast["uses"])
+    # A caller that only describes keys is no application.
+    applications = {caller for caller, _, operation in served if operation != "DescribeKey"}
+    served = {name: calls for name, calls in served.items() if name[0] in applications}
     equal(set(uses) ^ set(served), set(), f"seed {seed}: the uses")
     for name, calls in served.items():
         use = uses[name]

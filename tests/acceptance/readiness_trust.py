@@ -7,6 +7,7 @@ grpcurl.
 """
 
 import json
+import re
 import shutil
 import signal
 import subprocess
@@ -123,6 +124,9 @@ def a_mirror_has_the_calls_of_a_dead_region_and_of_its_lost_disk():
     equal(verdicts("batch", option), ["unknown", "continues"])
     equal(verdicts("pod", option), ["unknown", "unknown"])
     equal(verdicts("enclave", option), ["unknown", "unknown"])
+    # The plan gives the forecast only a moment, so a busy machine may get a plan without one.
+    plan = ["promote", f"--from={US}", "--plan", option]
+    eventually("a plan that ends with the last record", lambda: re.search("would stop.* on record", cluster.run(*plan)))
 
     shutil.rmtree(cluster.directory / US / "data")
     cluster.start(US)

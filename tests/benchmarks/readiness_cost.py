@@ -20,7 +20,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from harness.alone import alone
-from harness.checks import equal, eventually
+from harness.checks import equal, eventually, holds
 from harness.company import HOSTS, Company, allow, document
 from harness.installed import API_PORT, Installed
 from harness.regions import AP, EU, US
@@ -139,6 +139,37 @@ def measure_searches(company: Company, quiet: tuple[str, str], rare_calls: int) 
     print(f"{closed:,} closed records: {sizes[0]:.1f} bytes each, and {sizes[1]:.1f} of summary (target: 140 in all)")
 
 
+def cost(cluster: Installed, command: list[str], output: Path) -> tuple[float, float, int]:
+    """Runs a command. Returns its time, its CPU time with that of the nodes, and its peak memory in MiB."""
+    cpu_before = cpu_seconds(cluster)
+    started = time.monotonic()
+    peak_kib = 0
+    command = [*command, "--output=json"]
+    with open(output, "w") as file, subprocess.Popen(command, stdout=file) as process:
+        while process.poll() is None:
+            status = Path(f"/proc/{process.pid}/status").read_text()
+            peak_kib = max([peak_kib, *map(int, re.findall(r"VmHWM:\s+(\d+)", status))])
+            time.sleep(0.1)
+    return time.monotonic() - started, cpu_seconds(cluster) - cpu_before, peak_kib // 1024
+
+
+def measure_whole_log(cluster: Installed, binary: str, output: Path) -> None:
+    online = f"--cluster={cluster.file}"
+    for name, source in (("files", f"--data-dir={cluster.directory / US / 'data'}"), ("running Regions", online)):
+        seconds, cpu, _ = cost(cluster, [binary, "audit", "verify", source], output)
+        reports = json.loads(output.read_text())
+        equal(sum(report["findings_total"] for report in reports), 0)
+        records = sum(report["records"] for report in reports)
+        cores = f"{cpu / seconds:.1f} of {os.cpu_count()} cores"
+        print(f"verify of {name}: {cpu / records * 1e6:.1f} µs of CPU for a record, on {cores}")
+
+    seconds, _, peak_mib = cost(cluster, [binary, "audit", "search", online, f"--limit={records * 2}"], output)
+    with output.open() as lines:
+        found = sum('"eventID"' in line for line in lines)
+    holds(found >= records, f"search has printed {found} of {records} records")
+    print(f"search prints {found:,} records as JSON in {seconds:.0f} s, with {peak_mib} MiB (target: 100 MiB)")
+
+
 def main(binary: str, records: int) -> None:
     with Installed(binary, HOSTS) as cluster:
         cluster.start(*HOSTS)
@@ -149,28 +180,16 @@ def main(binary: str, records: int) -> None:
         wait_until_idle(cluster)
         measure_searches(company, quiet, rare_calls)
 
-        cpu_before = cpu_seconds(cluster)
-        started = time.monotonic()
-        command = [binary, "readiness", f"--without={US}", "--output=json", f"--cluster={cluster.file}"]
-        output = Path(cluster.work.name, "forecast.json")
-        peak_kib = 0
-        with open(output, "w") as file, subprocess.Popen(command, stdout=file) as process:
-            while process.poll() is None:
-                peak_kib = max(
-                    [
-                        peak_kib,
-                        *map(int, re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())),
-                    ]
-                )
-                time.sleep(0.1)
-        seconds = time.monotonic() - started
-        cpu = cpu_seconds(cluster) - cpu_before
-
+        output = Path(cluster.work.name, "output.json")
+        command = [binary, "readiness", f"--without={US}", f"--cluster={cluster.file}"]
+        seconds, cpu, peak_mib = cost(cluster, command, output)
         forecast = json.loads(output.read_text())
         equal((len(forecast["uses"]), sum(use["verdict"] == "stops" for use in forecast["uses"])), (USERS * KEYS, KEYS))
         calls = forecast["read"][0]["calls"]
         print(f"{calls:,} calls of 1,000 uses in {seconds:.1f} s, {cpu:.1f} s of CPU (target: ten million in 5 s)")
-        print(f"peak memory of the command: {peak_kib // 1024} MiB")
+        print(f"peak memory of the command: {peak_mib} MiB")
+
+        measure_whole_log(cluster, binary, output)
 
 
 if __name__ == "__main__":

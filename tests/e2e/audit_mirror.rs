@@ -41,7 +41,7 @@ impl Drop for Running {
 }
 
 /// Creates a key, and returns its ID.
-async fn create(cluster: &Installed, region: &str) -> String {
+pub(crate) async fn create(cluster: &Installed, region: &str) -> String {
     let created = cluster.done(region, "CreateKey", &json!({})).await;
     created["KeyMetadata"]["KeyId"].as_str().unwrap().to_owned()
 }
@@ -52,12 +52,12 @@ fn day_file(folder: &Path) -> PathBuf {
     meridian_tests::search::files(folder).into_iter().filter(is_day).max().unwrap()
 }
 
-async fn mirrored(mirror: &str, key_id: &str) {
+pub(crate) async fn mirrored(mirror: &str, key_id: &str) {
     let search = || cli::run(&["audit", "search", "--key", key_id, "--mirror", mirror]);
     eventually("the mirror has the record", || async { search().stdout.contains("CreateKey").then_some(()) }).await;
 }
 
-async fn countersigned(cluster: &Installed, region: &str) {
+pub(crate) async fn countersigned(cluster: &Installed, region: &str) {
     let head = async || {
         let status = cluster.cli(&["status", "--output", "json"]).await.json();
         status["regions"].as_array().unwrap().iter().find(|it| it["region"] == region).unwrap()["audit"]["head"].clone()
@@ -126,7 +126,8 @@ async fn records_from_before_a_lost_disk_are_found_and_checked_and_the_gap_is_na
     assert!(verified.contains(&format!("records {} to {} are gone", last + 1, gap["lost_to"])), "{verified}");
     assert!(!verified.contains("records 1 to"), "{verified}");
 
-    let file = day_file(&directory.join(AP).join("0001"));
+    let folders = std::fs::read_dir(directory.join(AP)).unwrap().map(|entry| entry.unwrap().path());
+    let file = day_file(&folders.min().unwrap());
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("CreateKey", "CreateKez")).unwrap();
     let alone = cli::run(&["audit", "verify", "--mirror", mirror]);
     assert!(alone.code == 1 && alone.stdout.contains("was edited"), "{alone:?}");

@@ -37,7 +37,7 @@ async fn regions_return_the_records_of_their_files_and_record_the_call() {
     assert_eq!(last.len(), 1);
     assert_eq!(last[0]["awsRegion"], US);
     let first = cluster.cli(&["audit", "search", "--online", "--limit", "1", "--operation", "Encrypt", "--region", US]);
-    assert!(first.code == 0 && first.stderr.contains("may have more than 1"), "{first:?}");
+    assert!(first.code == 0 && first.stderr.contains("has more than 1"), "{first:?}");
 
     let asked = records(&cluster, &["search", "--operation", "SearchAuditLog", "--region", US]);
     assert_eq!(asked.len(), 2);
@@ -114,7 +114,7 @@ async fn reads_are_bounded_and_for_operators_only() {
     let (mut found, mut after) = (0, None);
     loop {
         let request =
-            SearchAuditRequest { filter: Some(filter.clone()), limit: 2, after: after.take(), grouping: None };
+            SearchAuditRequest { filter: Some(filter.clone()), limit: 2, after: after.take(), ..Default::default() };
         let mut pages = operator.search_audit(request).await.unwrap().into_inner();
         let before = found;
         while let Some(page) = pages.message().await.unwrap() {

@@ -79,9 +79,9 @@ async fn a_region_archives_and_its_mirror_deletes_old_pieces_without_an_operator
     drop(cluster.cli(&["audit", "archive", "--to", to, "--keep-days", "0"]).await.done());
     assert_eq!(count_pieces(&audit), 0);
     let searched = cluster.cli(&["audit", "search", "--operation", "CreateKey"]).await.done();
-    assert!(searched.stderr.contains("were archived or have expired"), "{searched:?}");
+    assert!(searched.stderr.contains(&format!("were archived in {to}")), "{searched:?}");
     let forecast = cluster.cli(&["readiness", "--output", "json"]).await.json();
-    assert!(forecast["gaps"].to_string().contains("were archived or have expired"), "{forecast}");
+    assert!(forecast["gaps"].to_string().contains(&format!("were archived in {to}")), "{forecast}");
     let whole = verify(&cluster, &["--archive", to, "--mirror", mirror]).await;
     assert_eq!(
         (&whole[0]["first"], &whole[0]["archived"], whole.as_array().unwrap().len()),
@@ -112,6 +112,8 @@ async fn a_missing_archive_is_reported_and_the_files_of_a_former_log_in_it_stay(
     })
     .await;
     assert_eq!(verify(&cluster, &[]).await[0]["first"], 1);
+    let status = cluster.cli(&["status", "--output", "json"]).await;
+    assert!(status.code == 69 && status.stdout.contains("audit-retention"), "{status:?}");
 
     assert!(cluster.stop(EU).success());
     let former = archive.join(format!("audit-{EU}-2020-01-02.jsonl"));
@@ -124,6 +126,12 @@ async fn a_missing_archive_is_reported_and_the_files_of_a_former_log_in_it_stay(
     .await;
 
     assert_eq!(std::fs::read_to_string(&former).unwrap(), "a record of a former log\n");
+    drop(cluster.cli(&["status"]).await.done());
+
+    // Every piece that is present is checked.
+    let with_former = cluster.cli(&["audit", "verify", "--archive", to]).await;
+    assert!(with_former.code == 1 && with_former.stdout.contains("2020-01-02"), "{with_former:?}");
+    std::fs::remove_file(former).unwrap();
     let whole = verify(&cluster, &["--archive", to]).await;
     assert_eq!((&whole[0]["first"], &whole[0]["archived"]), (&json!(1), &json!([])), "{whole}");
 }

@@ -1,8 +1,10 @@
 //! The replacement of the authority on an installed cluster, while applications use every Region.
 
+use crate::audit_mirror::{Running, create, mirrored};
 use crate::operators::{call_as_principal, does, is_refused, principal_channel, with_principal};
 use meridian_tests::authority::{Applications, advance, deliver, replace, use_copies};
 use meridian_tests::installed::Installed;
+use meridian_tests::kubernetes_plugin::Plugin;
 use meridian_tests::{AP, EU, REGIONS, US, eventually};
 
 /// Runs the command until exactly these obstacles remain.
@@ -73,4 +75,46 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     is_refused(&cluster, "viewer", "operator list --timeout 3s", "Region ");
     does(&cluster, "renewed", "operator list");
     is_refused(&cluster, ".", "operator create retired --rights read --out again", "is revoked");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_mirror_and_the_plugin_take_new_certificates_without_a_signal() {
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    use_copies(&cluster);
+    with_principal(&cluster);
+    cluster.start_all().await;
+    let at = |name: &str| cluster.directory().join(name).display().to_string();
+    let (file, principal, mirror) = (at("cluster.toml"), at("principal-app.pem"), at("copies"));
+
+    let key = create(&cluster, US).await;
+    let plugin = Plugin::start(&["--cluster", &file, "--principal", &principal, "--region", US, "--key", &key]).await;
+    let _running = Running::start(&cluster, &["audit", "mirror", "--to", &mirror]).await;
+    mirrored(&mirror, &key).await;
+    let encrypts = || async { plugin.encrypt(b"seed").await.ok() };
+    eventually("the plugin encrypts", encrypts).await;
+
+    advance(&cluster, "--begin", "Step 1 of 4").await;
+    deliver(&cluster, &REGIONS);
+    advance(&cluster, "", "Step 2 of 4").await;
+    does(&cluster, ".", "operator create reader --rights read --out renewed");
+    for name in ["ca.pem", "operator.pem", "operator-key.pem"] {
+        std::fs::copy(at(&format!("renewed/{name}")), at(&format!("reader/{name}"))).unwrap();
+    }
+    eventually("the plugin encrypts with its new certificate", || async {
+        encrypts().await?;
+        (!replace(&cluster, "").await.stderr.contains("the principal app")).then_some(())
+    })
+    .await;
+
+    advance(&cluster, "--yes", "Step 3 of 4").await;
+    for next in ["Step 4 of 4", "The authority is replaced"] {
+        deliver(&cluster, &REGIONS);
+        advance(&cluster, "", next).await;
+    }
+
+    // No connection from before the change is left.
+    cluster.kill(US);
+    cluster.start_again(US).await;
+    eventually("the plugin encrypts again", encrypts).await;
+    mirrored(&mirror, &create(&cluster, US).await).await;
 }

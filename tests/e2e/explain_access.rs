@@ -56,7 +56,7 @@ async fn access_of_a_user_is_explained_by_policies_and_boundary() {
     change(&cluster, &["user", "create", "alice", "--account", "444455556666"]);
     eventually("a name that two accounts have is refused", || async {
         let answer = asked.explain("alice", "kms:Decrypt").await;
-        answer["refused"].as_str()?.contains("several users are called alice").then_some(())
+        answer["refused"].as_str()?.contains("several principals are called alice").then_some(())
     })
     .await;
     change(&cluster, &["user", "delete", "alice", "--account", "444455556666"]);

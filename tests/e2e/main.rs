@@ -3,6 +3,7 @@
 
 mod attestation;
 mod audit;
+mod audit_archive;
 mod audit_log_lost;
 mod audit_mirror;
 mod audit_online;

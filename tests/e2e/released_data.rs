@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meridian_tests::http1::RawRequest;
 use meridian_tests::sigv4::Signer;
-use meridian_tests::{Cluster, ClusterOptions, EU, US, blob, eventually, keys, refused};
+use meridian_tests::{Cluster, ClusterOptions, EU, US, blob, cli, eventually, keys, refused};
 use serde_json::{Value, json};
 
 const CONTEXT: [(&str, &str); 1] = [("made", "by the released version")];
@@ -131,7 +131,17 @@ impl Released {
             let [region, operation] = ["region", "operation"].map(|name| format!("--{name}={}", text(&archived[name])));
             let found =
                 self.cluster.cli_async(&["audit", "search", &region, &operation, &archive, "--output=json"]).await;
-            assert_ne!(found.done().json(), json!([]));
+            let found = found.done().json();
+            assert_ne!(found, json!([]));
+
+            // Each folder is read without the cluster too. Only the mirror has keys beside its records.
+            let mirror = format!("--mirror={}", self.path("kept/mirror"));
+            for folder in [&archive, &mirror] {
+                let alone = cli::run(&["audit", "search", &region, &operation, folder, "--output=json"]);
+                assert_eq!(alone.done().json()[0], found[0], "{folder}");
+            }
+            drop(cli::run(&["audit", "verify", &mirror]).done());
+            self.does(&["audit", "verify", &archive, &mirror]).await;
         } else {
             self.does(&["audit", "verify"]).await;
         }

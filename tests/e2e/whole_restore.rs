@@ -116,6 +116,22 @@ async fn each_region_of_the_lost_cluster_is_incomplete_until_its_own_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_was_added_to_the_lost_cluster_is_awaited_too() {
+    let folder = BackupFolder::create();
+    let mut lost = start(&[US], &folder, "").await;
+    lost.until_settled().await;
+    lost.add(EU).await;
+    lost.until_settled().await;
+    drop(lost);
+
+    let cluster = Installed::start(&[US, EU], &[]).await;
+    drop(folder.restore(&cluster, &AS_NEW).await.done());
+    let is_awaited =
+        || async { cluster.cli(&["status"]).await.stdout.contains("has not been restored itself").then_some(()) };
+    eventually("the added Region awaits its restore", is_awaited).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_whose_members_have_changed_is_founded_again_in_place() {
     let folder = BackupFolder::create();
     let mut cluster = start(&REGIONS, &folder, "").await;

@@ -76,26 +76,29 @@ class Company:
             **dict(zip(names, credentials, strict=False)),
         )
 
-    def user(self, name: str, *statements: Statement) -> Credentials:
+    def user(self, name: str, *statements: Statement, account: str = ACCOUNT) -> Credentials:
         """Creates a user, and waits until every Region knows it and all earlier changes."""
-        self.cluster.run("identity", "user", "create", name)
+        self.cluster.run("identity", "user", "create", name, f"--account={account}")
         if statements:
-            self._put_policy(name, statements)
+            self._put_policy(name, statements, f"--account={account}")
+        return self.access_key(name, account)
 
-        made = json.loads(self.cluster.run("identity", "access-key", "create", name, "--output=json"))
+    def access_key(self, name: str, account: str = ACCOUNT) -> Credentials:
+        """Gives a user a further access key, and waits until every Region knows it."""
+        options = (f"--account={account}", "--output=json")
+        made = json.loads(self.cluster.run("identity", "access-key", "create", name, *options))
         credentials = (made["access_key_id"], made["secret_access_key"])
         for region in self.cluster.nodes:
             eventually(f"{region} knows {name}", self.client(credentials, region, "sts").get_caller_identity)
         return credentials
 
-    def role(self, name: str, *statements: Statement, trust: Statement | None = None) -> str:
-        trust = trust or {"Principal": {"AWS": ACCOUNT}, "Action": ["sts:AssumeRole", "sts:TagSession"]}
-        self.cluster.run(
-            "identity", "role", "create", name, "--trust", self.write("trust", document({"Effect": "Allow"} | trust))
-        )
+    def role(self, name: str, *statements: Statement, trust: Statement | None = None, account: str = ACCOUNT) -> str:
+        trust = trust or {"Principal": {"AWS": account}, "Action": ["sts:AssumeRole", "sts:TagSession"]}
+        file = self.write("trust", document({"Effect": "Allow"} | trust))
+        self.cluster.run("identity", "role", "create", name, "--trust", file, f"--account={account}")
         if statements:
-            self._put_policy(name, statements, "--role")
-        return f"{IAM}role/{name}"
+            self._put_policy(name, statements, "--role", f"--account={account}")
+        return f"arn:aws:iam::{account}:role/{name}"
 
     def _put_policy(self, name: str, statements: tuple[Statement, ...], *options: str) -> None:
         self.cluster.run(

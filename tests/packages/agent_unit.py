@@ -55,6 +55,17 @@ def a_reload_gives_the_running_agent_the_new_access_key() -> None:
     equal(machines.run(HOST, "systemctl show --property MainPID meridian-agent"), process)
 
 
+@claim
+def the_agent_reads_the_original_authorities_once_every_user_may() -> None:
+    target = "readlink -f /run/meridian-agent/ca.pem"
+    equal(machines.run(HOST, target).strip(), "/run/meridian-agent/ca.pem")
+
+    machines.run(HOST, "chmod a+rX /etc/meridian-agent /etc/meridian-agent/ca.pem")
+    for action in ("reload", "restart"):
+        machines.run(HOST, f"systemctl {action} meridian-agent")
+        equal(machines.run(HOST, target).strip(), "/etc/meridian-agent/ca.pem")
+
+
 if __name__ == "__main__":
     with Machines() as machines:
         machines.create(HOST)

@@ -45,7 +45,7 @@ def add_records(is_shipped: bool = True) -> None:
 def each_record_is_shipped_once_across_midnight_restarts_and_kills() -> None:
     mirror = start_mirror()
     add_records(is_shipped=False)
-    (settings,) = page.blocks(ROOT / "docs/audit.md", "text")
+    (settings,) = (block for block in page.blocks(ROOT / "docs/audit.md", "text") if "imfile" in block)
     settings = settings.replace("/var/lib/meridian-mirror", str(work / "mirror"))
     settings = settings.replace("/var/log/meridian-audit.jsonl", str(work / "shipper/out"))
     (work / "rsyslog.conf").write_text(f'global(workDirectory="{work}/shipper")\n{settings}')
@@ -70,7 +70,7 @@ def each_record_is_shipped_once_across_midnight_restarts_and_kills() -> None:
     time.sleep(2)
     by_sequence = sorted(shipped(), key=lambda line: json.loads(line)["meridian"]["chain"]["sequence"])
     equal(by_sequence, call("zstdcat", "--force", *days).splitlines())
-    equal([folder.name for folder in (work / "mirror" / US).iterdir()], ["0001"])
+    equal([folder.name.partition("-")[0] for folder in (work / "mirror" / US).iterdir()], ["0001"])
     outsider = subprocess.run(
         ["ls", work / "mirror"], user=SHIPPER_USER, group=SHIPPER_USER, extra_groups=[], capture_output=True
     )

@@ -82,7 +82,7 @@ def copy(folder: Path = BACKUPS) -> None:
 
 
 def contents(folder: Path) -> dict[str, bytes]:
-    return {file.name: file.read_bytes() for file in folder.iterdir()}
+    return {str(file.relative_to(folder)): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
 def newest(kind: str) -> Path:
@@ -246,8 +246,8 @@ def run(binary: Path, _prefix: Path) -> None:
         # The second piece changes the archive's notes.
         cluster.run("audit", "archive", "--to", str(ARCHIVE), "--keep-days", "0")
         copy(ARCHIVE)
-        archived = {file.name: file.read_bytes() for file in ARCHIVE.glob("audit-*")}
-        holds(archived, "the archive has a piece of the log")
+        archived = {name: content for name, content in contents(ARCHIVE).items() if not name.endswith(".part")}
+        holds(any(name.endswith(".zst") for name in archived), "the archive has a piece of the log")
         shutil.rmtree(ARCHIVE)
 
         for case in (

@@ -39,6 +39,8 @@ def run(binary: Path, _prefix: Path) -> None:
 def behind_the_agent(cluster: Installed) -> None:
     """Checks that the replica's Region has served each tool, and only after a failover."""
     records = records_of("Behind the agent", cluster, EU)
+    # The agent's own checks serve no tool.
+    records = [record for record in records if "failoverCheck" not in record.get("additionalEventData", {})]
     equal({record.get("additionalEventData", {}).get("failoverFrom") for record in records}, {US})
     served = {(it["eventName"], it["requestParameters"].get("keyId", "").rpartition("/")[2]) for it in records}
     holds({("Encrypt", "vault"), ("Sign", "cosign"), ("Decrypt", "sops")} <= served, f"each tool was served: {served}")

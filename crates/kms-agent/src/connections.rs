@@ -119,14 +119,20 @@ impl Connections {
         Ok(answer)
     }
 
+    /// Replaces an idle connection, so that a failover needs no handshake and probes do not fill the pool.
+    pub(crate) fn renew(&self, connection: Connection) {
+        drop(self.take());
+        self.keep(connection);
+    }
+
     /// Takes the idle connection that was used last.
-    pub(crate) fn take(&self) -> Option<Connection> {
+    fn take(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
         idle.retain(|(connection, since)| !connection.0.is_closed() && since.elapsed() < IDLE_TIMEOUT);
         idle.pop().map(|(connection, _)| connection)
     }
 
-    pub(crate) fn keep(&self, connection: Connection) {
+    fn keep(&self, connection: Connection) {
         let mut idle = self.idle.lock();
         if idle.len() < IDLE_MAX {
             idle.push((connection, Instant::now()));

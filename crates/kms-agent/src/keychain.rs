@@ -1,6 +1,7 @@
-//! Keeps the program's credentials current: follows AWS's files, and runs `credential_process`.
+//! Keeps the program's credentials current: follows AWS's files and the AWS CLI's cache, and runs `credential_process`.
 
 use crate::call::digest;
+use crate::cli_cache;
 use crate::credentials::{Credentials, Known};
 use crate::settings::{Secrets, Sources};
 use futures::FutureExt as _;
@@ -8,7 +9,7 @@ use futures::future::join_all;
 use kms_aws_client::process::{Issued, Process};
 use kms_crypto::SecretAccessKey;
 use parking_lot::{Mutex, MutexGuard};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,10 +105,15 @@ impl Keychain {
         known()
     }
 
-    /// Returns when the search for an access key began, or `None` if there are too many.
-    fn begin_search(&self, access_key: &str) -> Option<Instant> {
+    fn recent_searches(&self) -> MutexGuard<'_, BTreeMap<u64, Instant>> {
         let mut searches = self.searches.lock();
         searches.retain(|_, began| began.elapsed() < SEARCH_PERIOD);
+        searches
+    }
+
+    /// Returns when the search for an access key began, or `None` if there are too many.
+    fn begin_search(&self, access_key: &str) -> Option<Instant> {
+        let mut searches = self.recent_searches();
         if searches.len() >= SEARCHES_MAX {
             return None;
         }
@@ -128,8 +134,23 @@ impl Keychain {
                 tracing::warn!(error, "the credentials cannot be read again; the former ones stay");
             }
             last_error = error;
+
+            self.search_cli_cache().await;
             *self.files.read_at.lock() = Some(began);
         }
+    }
+
+    /// Adds the sessions of the AWS CLI that recent calls have used.
+    async fn search_cli_cache(&self) {
+        let Some(directory) = self.sources.cli_cache.clone() else { return };
+        let wanted: BTreeSet<u64> = self.recent_searches().keys().copied().collect();
+        if wanted.is_empty() {
+            return;
+        }
+
+        let read = move || cli_cache::sessions(&directory, |access_key| wanted.contains(&digest(access_key)));
+        let sessions = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+        self.credentials().add(sessions, crate::now());
     }
 
     /// Runs the processes at the start, at a reload, and whenever a call has an access key that no file has.

@@ -3,6 +3,7 @@
 mod aliases;
 mod answer;
 mod call;
+mod cli_cache;
 mod connections;
 mod credentials;
 mod health;
@@ -13,6 +14,7 @@ mod refusals;
 mod region;
 mod rehearsal;
 mod relay;
+mod reload;
 mod rules;
 mod server;
 mod settings;
@@ -20,14 +22,16 @@ mod status;
 mod uses;
 mod work;
 
-pub use settings::{AccessKey, Endpoint, Sources};
+pub use server::OWN_SERVICES;
+pub use settings::{AccessKey, Endpoint, OwnProfile, Sources};
 pub use status::{STATUS_PATH, Status, UseStatus};
 
 use futures::FutureExt as _;
 use futures::future::join_all;
+use keychain::Keychain;
+use kms_types::RegionName;
 use relay::Relay;
-use settings::Settings;
-use std::convert::Infallible;
+use settings::{Authorities, Settings};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +69,8 @@ pub enum AgentError {
 pub struct Agent {
     listener: TcpListener,
     address: SocketAddr,
-    default_region: String,
+    profile: OwnProfile,
+    authorities: Authorities,
     relay: Arc<Relay>,
 }
 
@@ -79,25 +84,32 @@ impl Agent {
             let reason = "the agent has no TLS, and listens on loopback only";
             return Err(AgentError::Configuration(format!("cannot listen on {listen}: {reason}")));
         }
-        let settings = Settings::read(&sources).map_err(AgentError::Configuration)?;
+        let Settings { endpoints, authorities, secrets, profile } =
+            Settings::read(&sources).map_err(AgentError::Configuration)?;
         let unusable = |error| AgentError::Listener(format!("cannot listen on {listen}: {error}"));
         let listener = TcpListener::bind(listen).await.map_err(unusable)?;
         let address = listener.local_addr().map_err(unusable)?;
-        if let Some((own, _)) = settings.regions.iter().find(|(endpoint, _)| endpoint.is_at(address)) {
+        if let Some(own) = endpoints.iter().find(|endpoint| endpoint.is_at(address)) {
             return Err(AgentError::Configuration(format!("the endpoint of {} is the agent itself", own.region)));
         }
-        let regions: Vec<&str> = settings.regions.iter().map(|(endpoint, _)| endpoint.region.as_str()).collect();
-        let access_keys = settings.secrets.access_keys.len();
+        let regions: Vec<&str> = endpoints.iter().map(|endpoint| endpoint.region.as_str()).collect();
+        let access_keys = secrets.access_keys.len();
         tracing::info!(%address, regions = regions.join(","), access_keys, "the agent is listening");
 
-        let default_region = settings.profile_region.as_deref().unwrap_or(regions[0]).to_owned();
-        Ok(Self { listener, address, default_region, relay: Arc::new(Relay::new(sources, settings, patience)) })
+        let relay = Relay::new(endpoints, &authorities, Keychain::new(sources, secrets), patience);
+        Ok(Self { listener, address, profile, authorities, relay: Arc::new(relay) })
     }
 
-    /// Returns the Region for a program whose environment names none: that of its profile, or else the first one.
+    /// Returns what the program's profile said at the start.
     #[must_use]
-    pub fn default_region(&self) -> &str {
-        &self.default_region
+    pub const fn profile(&self) -> &OwnProfile {
+        &self.profile
+    }
+
+    /// Returns the first listed Region.
+    #[must_use]
+    pub fn first_region(&self) -> &RegionName {
+        self.relay.regions[0].name()
     }
 
     /// Returns the address of the open port.
@@ -108,9 +120,9 @@ impl Agent {
 
     /// Serves until `shutdown`. Reads access keys and authorities again for each message of `reloads`.
     pub async fn run(self, reloads: mpsc::Receiver<()>, shutdown: CancellationToken) {
-        let Self { listener, relay, .. } = self;
+        let Self { listener, relay, authorities, .. } = self;
         let mut background = vec![
-            reload(&relay, reloads).boxed(),
+            reload::run(&relay, authorities, reloads).boxed(),
             relay.keychain.follow_files().boxed(),
             relay.keychain.run_processes().boxed(),
             relay.review_uses().boxed(),
@@ -124,16 +136,6 @@ impl Agent {
             _never = join_all(background) => {}
         }
     }
-}
-
-async fn reload(relay: &Relay, mut reloads: mpsc::Receiver<()>) -> Infallible {
-    while reloads.recv().await.is_some() {
-        match Settings::read(relay.keychain.sources()).and_then(|settings| relay.reload(settings)) {
-            Ok(()) => tracing::info!("access keys and authorities were read again"),
-            Err(error) => tracing::error!(error, "reload failed; the former settings stay"),
-        }
-    }
-    std::future::pending().await
 }
 
 /// Returns the time of the wall clock.

@@ -16,8 +16,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 /// Pause between the probes of a Region that is avoided.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The same for a usable Region without calls. It is long, because the Region audits each probe.
+/// Pause between two new connections to a usable Region without calls.
 const IDLE_PAUSE: Duration = Duration::from_secs(30);
+/// Pause between the probes of such a Region while it accepts connections. It is long, because the Region audits each probe.
+const IDLE_PROBE_PAUSE: Duration = Duration::from_secs(3600);
 /// How many times the patience a probe waits for a slow Region.
 const SLOW_FACTOR: u32 = 5;
 /// The access key of probes, which no principal has. The agent has no identity, and uses none of the program's here.
@@ -96,15 +98,29 @@ impl Region {
                 Err((condition, reason)) => self.record(|health, now| health.avoid(condition, &reason, now)),
             }
             sleep(self.patience / 4).await;
-            loop {
-                let pause = if self.is_avoided() { RETRY_PAUSE } else { IDLE_PAUSE };
-                let is_wanted = timeout(pause, self.probe_wanted.notified()).await.is_ok();
-                let health = self.health.lock();
-                if is_wanted || health.is_avoided() || health.heard.is_none_or(|heard| heard.elapsed() >= IDLE_PAUSE) {
-                    break;
-                }
+            self.wait_for_next_probe().await;
+        }
+    }
+
+    async fn wait_for_next_probe(&self) {
+        loop {
+            let pause = if self.is_avoided() { RETRY_PAUSE } else { IDLE_PAUSE };
+            let is_wanted = timeout(pause, self.probe_wanted.notified()).await.is_ok();
+            let silence = self.health.lock().heard.map_or(Duration::MAX, |heard| heard.elapsed());
+            if is_wanted || self.is_avoided() || silence >= IDLE_PROBE_PAUSE {
+                return;
+            }
+            if silence >= IDLE_PAUSE && !self.accepts_connection().await {
+                return;
             }
         }
+    }
+
+    /// Opens a connection without a request, which leaves no audit record. A frozen Region fails the TLS handshake.
+    async fn accepts_connection(&self) -> bool {
+        let Ok(Ok(connection)) = timeout(self.patience, self.connections.open()).await else { return false };
+        self.connections.renew(connection);
+        true
     }
 
     /// Returns the reason for a Region that has used up the agent's patience.
@@ -117,9 +133,7 @@ impl Region {
         let request = self.probe_request().map_err(|error| (Condition::Failing, error.to_string()))?;
         let (mut connection, has_connected_in_time) = self.step(self.connections.open()).await?;
         let (answer, has_answered_in_time) = self.step(connection.exchange(request)).await?;
-        // It replaces an idle connection, so that a failover needs no handshake and probes do not fill the pool.
-        drop(self.connections.take());
-        self.connections.keep(connection);
+        self.connections.renew(connection);
         match Reading::of(&answer) {
             reading if reading.code == PROBE_ANSWER => Ok(has_connected_in_time && has_answered_in_time),
             Reading { meaning: Meaning::Allowed, .. } => {

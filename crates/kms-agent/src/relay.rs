@@ -2,6 +2,7 @@
 
 mod attempt;
 mod checks;
+mod missing_key;
 mod other_region;
 
 use crate::answer::{self, Answer};
@@ -13,7 +14,7 @@ use crate::knowledge::Knowledge;
 use crate::metrics::Metrics;
 use crate::region::Region;
 use crate::rules::{self, Attempt, Reply, Situation, Step};
-use crate::settings::{Settings, Sources};
+use crate::settings::{Authorities, Endpoint};
 use crate::uses::Uses;
 use crate::work::{self, SESSION_TOKEN, Work};
 use attempt::Outcome;
@@ -70,36 +71,37 @@ pub(crate) enum Unanswered {
 struct Progress {
     asked: Option<Instant>,
     outcome: Option<Outcome>,
+    /// Whether the Region has denied the call, and is asked for the reason.
+    is_examined: bool,
 }
 
 impl Relay {
-    pub(crate) fn new(sources: Sources, settings: Settings, patience: Duration) -> Self {
+    pub(crate) fn new(
+        endpoints: Vec<Endpoint>,
+        authorities: &Authorities,
+        keychain: Keychain,
+        patience: Duration,
+    ) -> Self {
         let region = |(endpoint, tls)| Region::new(Connections::new(endpoint, tls), patience);
-        let regions: Vec<Region> = settings.regions.into_iter().map(region).collect();
+        let regions: Vec<Region> = endpoints.into_iter().zip(authorities.tls.clone()).map(region).collect();
         Self {
             serving: (0..regions.len()).map(AtomicUsize::new).collect(),
             uses: Mutex::new(Uses::new(regions.len())),
             regions,
             patience,
-            keychain: Keychain::new(sources, settings.secrets),
+            keychain,
             knowledge: Mutex::default(),
             metrics: Metrics::new(),
             stragglers: Arc::new(Semaphore::new(STRAGGLERS_MAX)),
         }
     }
 
-    /// Replaces access keys and authorities. Sessions, aliases and refusals stay.
-    pub(crate) fn reload(&self, settings: Settings) -> Result<(), String> {
-        if !self.regions.iter().map(|it| &it.connections.endpoint).eq(settings.regions.iter().map(|(it, _)| it)) {
-            return Err("the endpoints have changed, which needs a restart".to_owned());
-        }
-
-        self.keychain.replace(settings.secrets);
-        for (region, (_, tls)) in self.regions.iter().zip(settings.regions) {
-            region.connections.trust(tls);
+    /// Replaces the authorities, and probes each Region with them.
+    pub(crate) fn trust(&self, authorities: &Authorities) {
+        for (region, tls) in self.regions.iter().zip(&authorities.tls) {
+            region.connections.trust(tls.clone());
             region.probe_soon();
         }
-        Ok(())
     }
 
     /// Returns a Region's answer to a request, or the text of the agent's own error.
@@ -208,9 +210,16 @@ impl Relay {
                     running.push(async move { (region, relay.attempt(&work, region).await) }.boxed());
                 }
                 Step::Wait => {
-                    if let Ok(Some((region, outcome))) = timeout(POLL, running.next()).await {
+                    let Ok(Some((region, outcome))) = timeout(POLL, running.next()).await else { continue };
+                    if progress[region].is_examined || !Self::may_lack_key(work, region, &outcome) {
                         progress[region].outcome = Some(outcome);
+                        continue;
                     }
+
+                    progress[region].is_examined = true;
+                    let relay = Arc::clone(self);
+                    let work = Arc::clone(work);
+                    running.push(async move { (region, relay.examine_denial(&work, region, outcome).await) }.boxed());
                 }
                 step @ (Step::Return(region) | Step::Fail(region)) => break (step, region, obstacle),
             }
@@ -241,6 +250,8 @@ impl Relay {
         match (progress.asked, &progress.outcome) {
             (None, _) => Attempt::NotAsked,
             (_, Some(outcome)) => Attempt::Ended(outcome.reply),
+            // The denial may stand, so no further Region is asked however long that takes.
+            _ if progress.is_examined => Attempt::Waiting,
             _ if region.condition() == Condition::Silent => Attempt::Silent,
             // Only a probe can tell a slow operation from a slow Region.
             _ if work.call.is_slow() && !region.is_avoided() => Attempt::Waiting,

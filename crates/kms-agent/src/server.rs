@@ -11,7 +11,7 @@ use http::{HeaderValue, Method, Request, StatusCode, Uri, Version};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::server::graceful::GracefulShutdown;
-use kms_aws::{BODY_BYTES_MAX, SignatureFault, WireError};
+use kms_aws::{BODY_BYTES_MAX, SignatureFault, SignedRequest, WireError};
 use kms_http::{Allowance, Bodies, BodyError, HeaderNames, Held};
 use kms_service::RequestId;
 use parking_lot::Mutex;
@@ -22,6 +22,10 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
+/// The signing names of the services that Meridian has.
+pub const OWN_SERVICES: [&str; 6] = ["kms", "sts", "iam", "cloudtrail", "monitoring", "tagging"];
+/// Most characters of a service's name in the log.
+const SERVICE_CHARS_MAX: usize = 40;
 /// Open connections. Further ones are closed at once.
 const CONNECTIONS_MAX: usize = 512;
 /// Calls in progress on all connections. Further ones are throttled.
@@ -106,6 +110,9 @@ impl Client {
             let _filled = getrandom::fill(&mut random);
             kms_aws::refusal(&head, RequestId::from_random(random), error)
         });
+        if !answer.status().is_success() {
+            warn_of_other_service(&head);
+        }
         for name in HOP_BY_HOP.into_iter().chain([CONTENT_LENGTH.as_str(), TRANSFER_ENCODING.as_str()]) {
             answer.headers_mut().remove(name);
         }
@@ -132,6 +139,20 @@ impl Client {
                 SignatureFault::OtherRegion(format!("The agent lists {}, and not {region}.", listed.join(", "))).into()
             }
         })
+    }
+}
+
+/// Logs how to keep a call for another service away. The program gets AWS's own error, which cannot name an option.
+fn warn_of_other_service(head: &Parts) {
+    if let Some(signed) = SignedRequest::of(head)
+        && !OWN_SERVICES.contains(&signed.service.as_str())
+    {
+        let service: String = signed.service.chars().filter(char::is_ascii_graphic).take(SERVICE_CHARS_MAX).collect();
+        tracing::warn!(
+            service,
+            "a call for another service has reached the agent. Run the program with --kms-only, or give it \
+             AWS_ENDPOINT_URL_KMS in place of AWS_ENDPOINT_URL"
+        );
     }
 }
 

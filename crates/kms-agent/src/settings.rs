@@ -5,6 +5,7 @@ use http::uri::{Authority, Uri};
 use kms_aws_client::process::Process;
 use kms_aws_client::profiles::{FileKind, Profile, named, read_profiles};
 use kms_crypto::SecretAccessKey;
+use kms_tls::FileVersions;
 use kms_types::{RegionName, with_causes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -95,6 +96,8 @@ pub struct Sources {
     pub default_profile: Option<String>,
     /// The directory that `~` means in a profile's `ca_bundle`.
     pub home: PathBuf,
+    /// The directory in which the AWS CLI keeps its sessions. It need not exist.
+    pub cli_cache: Option<PathBuf>,
     /// Further access keys of the program.
     pub access_keys: Vec<AccessKey>,
     /// The authorities of all Regions' certificates. If absent, `ca_bundle` of the profiles.
@@ -114,11 +117,47 @@ impl Sources {
 /// What the sources say at one time.
 #[derive(Debug)]
 pub(crate) struct Settings {
-    /// At least one, each with its TLS configuration unless it is plain HTTP.
-    pub(crate) regions: Vec<(Endpoint, Option<Arc<ClientConfig>>)>,
+    /// At least one.
+    pub(crate) endpoints: Vec<Endpoint>,
+    pub(crate) authorities: Authorities,
     pub(crate) secrets: Secrets,
-    /// The `region` of the program's profile.
-    pub(crate) profile_region: Option<String>,
+    pub(crate) profile: OwnProfile,
+}
+
+/// What the program's profile says beside its credentials.
+#[derive(Clone, Debug)]
+pub struct OwnProfile {
+    /// Its `region`.
+    pub region: Option<String>,
+    /// Whether it has a `role_arn`.
+    pub has_role: bool,
+}
+
+/// The authorities that each Region's certificate must come from, in the order of the endpoints. Plain HTTP has none.
+#[derive(Clone, Debug)]
+pub(crate) struct Authorities {
+    pub(crate) tls: Vec<Option<Arc<ClientConfig>>>,
+    files: Vec<Option<PathBuf>>,
+    versions: FileVersions,
+}
+
+impl Authorities {
+    fn read(files: Vec<Option<PathBuf>>) -> Result<Self, String> {
+        let versions = FileVersions::of(files.iter().flatten());
+        let mut tls = Vec::new();
+        for file in &files {
+            let config = file.as_deref().map(kms_tls::web_client_config).transpose();
+            tls.push(config.map_err(|error| with_causes(&error))?.map(Arc::new));
+        }
+        Ok(Self { tls, files, versions })
+    }
+
+    pub(crate) fn read_if_changed(self) -> Result<Option<Self>, String> {
+        if FileVersions::of(self.files.iter().flatten()) == self.versions {
+            return Ok(None);
+        }
+        Self::read(self.files).map(Some)
+    }
 }
 
 /// The program's credentials in the sources.
@@ -143,21 +182,25 @@ impl Settings {
         let config = read_profiles(sources.config_file.as_deref(), FileKind::Config)?;
         let credentials = read_profiles(sources.credentials_file.as_deref(), FileKind::Credentials)?;
         let own = sources.own_profile();
-        let with_tls = |endpoint: Endpoint| {
+        let own_setting = |key| named(&credentials, own).chain(named(&config, own)).find_map(|it| it.get(key));
+
+        let authority_file = |endpoint: &Endpoint| {
             let of_profile = |name: &str| named(&config, name).find_map(|it| it.get("ca_bundle")).map(Path::new);
             let file = sources.authorities.as_deref().or_else(|| of_profile(endpoint.region.as_str()));
             let file = file.or_else(|| of_profile(own)).unwrap_or(&sources.system_authorities);
             let file = file.strip_prefix("~").map_or_else(|_plain| file.to_owned(), |rest| sources.home.join(rest));
-            let tls = endpoint.has_tls.then(|| kms_tls::web_client_config(&file)).transpose();
-            Ok((endpoint, tls.map_err(|error| with_causes(&error))?.map(Arc::new)))
+            endpoint.has_tls.then_some(file)
         };
+        let endpoints = endpoints(sources, &config)?;
+
         Ok(Self {
-            regions: endpoints(sources, &config)?.into_iter().map(with_tls).collect::<Result<_, String>>()?,
+            authorities: Authorities::read(endpoints.iter().map(authority_file).collect())?,
+            endpoints,
             secrets: secrets(sources, &config, &credentials)?,
-            profile_region: named(&credentials, own)
-                .chain(named(&config, own))
-                .find_map(|it| it.get("region"))
-                .map(str::to_owned),
+            profile: OwnProfile {
+                region: own_setting("region").map(str::to_owned),
+                has_role: own_setting("role_arn").is_some(),
+            },
         })
     }
 }
@@ -255,7 +298,7 @@ mod tests {
             profiles: profiles.iter().map(ToString::to_string).collect(),
             ..Sources::default()
         })?;
-        let regions = settings.regions.iter().map(|(it, _)| format!("{}:{}", it.region, it.port()));
+        let regions = settings.endpoints.iter().map(|it| format!("{}:{}", it.region, it.port()));
         Ok(regions.chain(settings.secrets.access_keys.into_keys()).collect::<Vec<_>>().join(" "))
     }
 

@@ -53,7 +53,10 @@ pub(crate) enum Prospect {
     /// These Regions would serve it.
     FailsOver(Vec<usize>),
     Stops(Cause),
+    /// Its checks have begun, and not ended.
     Unchecked,
+    /// It waits for its first round.
+    Queued,
 }
 
 impl Prospect {
@@ -90,6 +93,7 @@ impl Prospect {
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (refused, allowed) | (allowed, refused) if refused.is_refused_at_home() => allowed,
+            (Self::Queued, other) | (other, Self::Queued) => other,
             (Self::Stops(cause), _) | (_, Self::Stops(cause)) => Self::Stops(cause),
             (Self::Unchecked, _) | (_, Self::Unchecked) => Self::Unchecked,
             (Self::FailsOver(one), Self::FailsOver(other)) => {
@@ -122,6 +126,7 @@ mod tests {
         let fine = || Prospect::FailsOver(vec![1]);
         let at_home = || Prospect::Stops(Cause::RefusedAtHome { home: String::new(), code: String::new() });
         assert_eq!(fine().and(Prospect::Stops(refusal())), Prospect::Stops(refusal()));
+        assert_eq!([fine().and(Prospect::Queued), at_home().and(Prospect::Queued)], [fine(), Prospect::Queued]);
         assert_eq!([fine().and(at_home()), at_home().and(fine())], [fine(), fine()]);
     }
 }

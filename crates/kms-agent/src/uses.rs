@@ -1,4 +1,7 @@
 //! The uses that the agent has seen, a few requests of each, and what the Regions have said to them. No I/O and no clock.
+//!
+//! A *round* checks one sample of a use in each Region. Home takes part only if another Region serves the use, because
+//! a check there counts against the program's rate quota.
 
 use crate::rehearsal::Rehearsal;
 use crate::work::Work;
@@ -17,9 +20,11 @@ const SAMPLES_MAX: usize = 16;
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(5);
 /// Age at which a sample is taken again. Its attestation document expires, and newer ciphertexts have newer material.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(120);
-/// Time between two checks of a sample in one Region.
+/// Time after a round from which a call begins the next one.
 const PERIOD: Duration = Duration::from_secs(30);
-/// The same while the answer is in doubt.
+/// Time between two rounds without calls, for each listed Region. That makes about 200 audit records a day.
+const IDLE_PERIOD_PER_REGION: Duration = Duration::from_secs(7 * 60);
+/// Time after which a check is repeated while its answer is in doubt.
 const SHORT_PERIOD: Duration = Duration::from_secs(2);
 /// How long a request is kept after its last call. A daily job stays listed.
 const KEPT_FOR: Duration = Duration::from_secs(25 * 3600);
@@ -37,11 +42,11 @@ pub(crate) enum Finding {
 }
 
 /// The checks of one sample in one Region.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Check {
     pub(crate) finding: Option<Finding>,
     ended: Option<Instant>,
-    due: Instant,
+    due: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -53,9 +58,12 @@ pub(crate) struct Sample {
     pub(crate) checks: Vec<Check>,
     /// Whether it is known to fail over, or home refuses it. Only such a sample makes room.
     pub(crate) is_replaceable: bool,
+    /// Whether it is known not to fail over, although home allows it.
+    pub(crate) stops: bool,
     /// Whether it can no longer be checked, as after the end of its session.
     is_stale: bool,
     taken: Instant,
+    last_round: Option<Instant>,
     last_call: Instant,
 }
 
@@ -68,6 +76,9 @@ pub(crate) struct Seen {
     /// The cause that was last logged.
     pub(crate) logged: Option<Cause>,
     last_added: Option<Instant>,
+    last_round: Option<Instant>,
+    /// Whether another Region than home has served a check since the last round began.
+    is_served_elsewhere: bool,
 }
 
 #[derive(Debug)]
@@ -87,78 +98,67 @@ impl Uses {
         Self { seen: BTreeMap::new(), last_overflow: None, outdated_before: None, regions, bytes: 0 }
     }
 
-    /// Records a call that home has not refused. Returns whether the use has to be judged again.
+    /// Records a call that home has not refused. Returns whether the use has to be judged again, or has a check due.
     pub(crate) fn record(&mut self, work: &Work, is_served_at_home: bool, now: Instant) -> bool {
         let key = (work.home, work.usage.clone());
-        let is_full = self.bytes >= BYTES_MAX;
-        if is_full && !self.seen.contains_key(&key) {
+        if self.bytes >= BYTES_MAX && !self.seen.contains_key(&key) {
             self.last_overflow = Some(now);
             return false;
         }
         let seen = self.seen.entry(key).or_default();
         seen.calls += 1;
 
-        let unsigned = work.secret.as_ref().err().cloned();
-        if let Some(sample) = seen.samples.iter_mut().find(|sample| sample.request.call.variant == work.call.variant) {
-            // The next checks need credentials that are still valid, and a request that home accepts.
-            let is_outdated = sample.checks[work.home].is_refusal() || now >= sample.taken + SAMPLE_AGE_MAX;
-            if sample.request.access_key != work.access_key() || is_served_at_home && is_outdated {
-                sample.request = Arc::new(Rehearsal::of(work));
-                sample.taken = now;
-                sample.checks.iter_mut().for_each(Check::hasten);
-            }
-            sample.last_call = now;
-            return std::mem::replace(&mut sample.unsigned, unsigned) != sample.unsigned;
-        }
+        let known = seen.samples.iter_mut().find(|sample| sample.request.call.variant == work.call.variant);
+        let has_changed = if let Some(sample) = known {
+            sample.renew(work, is_served_at_home, now)
+        } else if seen.make_room(self.bytes, now) {
+            let sample = Sample::new(work, self.regions, now);
+            self.bytes += sample.request.size();
+            seen.samples.push(sample);
+            seen.last_added = Some(now);
+            true
+        } else {
+            false
+        };
 
-        // Half of the memory is kept for the first samples of further uses.
-        let has_room = seen.samples.is_empty() || seen.samples.len() < SAMPLES_MAX && self.bytes < BYTES_MAX / 2;
-        if !has_room {
-            seen.is_sampled = true;
-            let is_time = !is_full && seen.last_added.is_none_or(|added| now >= added + REPLACEMENT_PAUSE);
-            match seen.samples.iter().position(|sample| sample.is_replaceable || sample.is_stale) {
-                Some(oldest) if is_time => drop(seen.samples.remove(oldest)),
-                Some(_) | None => return false,
-            }
-        }
-
-        let request = Arc::new(Rehearsal::of(work));
-        self.bytes += request.size();
-        let checks = vec![Check { finding: None, ended: None, due: now }; self.regions];
-        seen.samples.push(Sample {
-            request,
-            unsigned,
-            checks,
-            is_replaceable: false,
-            is_stale: false,
-            taken: now,
-            last_call: now,
-        });
-        seen.last_added = Some(now);
-        true
+        // Home has not shown its decision, if a use begins with a call that fails over.
+        let is_unknown_at_home = seen.last_round.is_none() && !is_served_at_home;
+        let has_begun = seen.has_rested(PERIOD, now) && seen.begin_round(is_unknown_at_home, now);
+        has_changed || has_begun
     }
 
-    /// Has home asked soon whether it still allows a use.
-    pub(crate) fn doubt(&mut self, work: &Work) {
-        if let Some(sample) =
-            self.seen.get_mut(&(work.home, work.usage.clone())).and_then(|seen| seen.samples.last_mut())
+    /// Begins a round for each use that has had none for a long time.
+    pub(crate) fn check_idle(&mut self, now: Instant) {
+        let period = IDLE_PERIOD_PER_REGION.saturating_mul(u32::try_from(self.regions).unwrap_or(u32::MAX));
+        for seen in self.seen.values_mut().filter(|seen| seen.has_rested(period, now)) {
+            seen.begin_round(false, now);
+        }
+    }
+
+    /// Has home asked soon whether it still allows a use that another Region would serve.
+    pub(crate) fn doubt(&mut self, work: &Work, now: Instant) {
+        if let Some(seen) = self.seen.get_mut(&(work.home, work.usage.clone()))
+            && seen.is_served_elsewhere
+            && let Some(sample) = seen.samples.last_mut()
         {
-            sample.checks[work.home].hasten();
+            let check = &mut sample.checks[work.home];
+            check.schedule(check.ended.map_or(now, |ended| ended + SHORT_PERIOD));
         }
     }
 
-    /// Makes every check due.
+    /// Makes every check of every sample due.
     pub(crate) fn check_again(&mut self, now: Instant) {
         self.outdated_before = Some(now);
-        for check in self.seen.values_mut().flat_map(|seen| &mut seen.samples).flat_map(|sample| &mut sample.checks) {
-            check.due = check.due.min(now);
+        for sample in self.seen.values_mut().flat_map(|seen| &mut seen.samples) {
+            sample.last_round = Some(now);
+            sample.checks.iter_mut().for_each(|check| check.schedule(now));
         }
     }
 
     /// Returns the request that a Region is asked next. New ones come first.
     pub(crate) fn due(&self, region: usize, now: Instant) -> Option<Arc<Rehearsal>> {
         let samples = self.seen.values().flat_map(|seen| &seen.samples);
-        let due = samples.filter(|sample| sample.unsigned.is_none() && sample.checks[region].due <= now);
+        let due = samples.filter(|sample| sample.unsigned.is_none() && sample.checks[region].is_due(now));
         due.min_by_key(|sample| sample.checks[region].ended).map(|sample| Arc::clone(&sample.request))
     }
 
@@ -173,15 +173,37 @@ impl Uses {
         let now = during.end;
         let repetition = self.outdated_before.filter(|outdated| during.start < *outdated);
         let Some(seen) = self.seen.get_mut(&(request.home, request.usage.clone())) else { return };
-        for sample in seen.samples.iter_mut().filter(|sample| sample.request.call.variant == request.call.variant) {
-            sample.is_stale = finding.is_none();
-            let check = &mut sample.checks[region];
-            let is_news = finding.is_some() && finding != check.finding;
-            let is_in_doubt = is_news && finding != Some(Finding::Serves);
-            check.due = repetition.unwrap_or(now + if is_in_doubt { SHORT_PERIOD } else { PERIOD });
-            check.ended = Some(now);
-            if is_news {
-                check.finding.clone_from(&finding);
+        let Some(sample) = seen.samples.iter_mut().find(|sample| sample.request.call.variant == request.call.variant)
+        else {
+            return;
+        };
+
+        let serves = finding == Some(Finding::Serves);
+        if serves && region != request.home && !seen.is_served_elsewhere {
+            seen.is_served_elsewhere = true;
+            let at_home = &mut sample.checks[request.home];
+            if at_home.ended < sample.last_round {
+                at_home.schedule(now);
+            }
+        }
+
+        sample.is_stale = finding.is_none();
+        let check = &mut sample.checks[region];
+        let is_news = finding.is_some() && finding != check.finding;
+        let is_in_doubt = is_news && !serves;
+        check.due = repetition.or(is_in_doubt.then(|| now + SHORT_PERIOD));
+        check.ended = Some(now);
+        if is_news {
+            check.finding = finding;
+        }
+
+        // A repair usually concerns all samples, and rounds would take hours to show that.
+        if is_news && serves && sample.stops {
+            for sample in seen.samples.iter_mut().filter(|sample| sample.stops) {
+                let check = &mut sample.checks[region];
+                if check.finding != Some(Finding::Serves) {
+                    check.schedule(now);
+                }
             }
         }
     }
@@ -204,14 +226,104 @@ impl Uses {
     }
 }
 
+impl Seen {
+    /// Returns whether a further sample fits, after removing one if necessary. `bytes` is the memory of all samples.
+    fn make_room(&mut self, bytes: usize, now: Instant) -> bool {
+        // Half of the memory is kept for the first samples of further uses.
+        if self.samples.is_empty() || self.samples.len() < SAMPLES_MAX && bytes < BYTES_MAX / 2 {
+            return true;
+        }
+
+        self.is_sampled = true;
+        let is_time = bytes < BYTES_MAX && self.last_added.is_none_or(|added| now >= added + REPLACEMENT_PAUSE);
+        match self.samples.iter().position(|sample| sample.is_replaceable || sample.is_stale) {
+            Some(oldest) if is_time => {
+                self.samples.remove(oldest);
+                true
+            }
+            Some(_) | None => false,
+        }
+    }
+
+    fn has_rested(&self, period: Duration, now: Instant) -> bool {
+        self.last_round.is_none_or(|round| now >= round + period)
+    }
+
+    /// Makes the checks of one sample due. Returns whether the agent can sign any.
+    ///
+    /// A sample that stops comes first, because it decides the result. The others take turns.
+    fn begin_round(&mut self, must_ask_home: bool, now: Instant) -> bool {
+        let signed = self.samples.iter_mut().filter(|sample| sample.unsigned.is_none());
+        let Some(sample) = signed.min_by_key(|sample| (sample.is_stale, !sample.stops, sample.last_round)) else {
+            return false;
+        };
+
+        let asks_home = std::mem::take(&mut self.is_served_elsewhere) || must_ask_home;
+        for (region, check) in sample.checks.iter_mut().enumerate() {
+            if asks_home || region != sample.request.home {
+                check.schedule(now);
+            }
+        }
+        sample.last_round = Some(now);
+        self.last_round = Some(now);
+        true
+    }
+}
+
+impl Sample {
+    fn new(work: &Work, regions: usize, now: Instant) -> Self {
+        Self {
+            request: Arc::new(Rehearsal::of(work)),
+            unsigned: work.secret.as_ref().err().cloned(),
+            checks: vec![Check::default(); regions],
+            is_replaceable: false,
+            stops: false,
+            is_stale: false,
+            taken: now,
+            last_round: None,
+            last_call: now,
+        }
+    }
+
+    /// Records a further call. Returns whether the agent's ability to sign it has changed.
+    fn renew(&mut self, work: &Work, is_served_at_home: bool, now: Instant) -> bool {
+        // The next checks need credentials that are still valid, and a request that home accepts.
+        let is_outdated = self.checks[work.home].is_refusal() || now >= self.taken + SAMPLE_AGE_MAX;
+        if self.request.access_key != work.access_key() || is_served_at_home && is_outdated {
+            self.request = Arc::new(Rehearsal::of(work));
+            self.taken = now;
+        }
+        self.is_stale = false;
+        self.last_call = now;
+
+        let unsigned = work.secret.as_ref().err().cloned();
+        std::mem::replace(&mut self.unsigned, unsigned) != self.unsigned
+    }
+
+    /// Returns whether it still waits for its first round.
+    pub(crate) const fn is_queued(&self) -> bool {
+        self.last_round.is_none()
+    }
+}
+
 impl Check {
     const fn is_refusal(&self) -> bool {
         matches!(self.finding, Some(Finding::Refuses(_)))
     }
 
-    fn hasten(&mut self) {
-        if let Some(ended) = self.ended {
-            self.due = self.due.min(ended + SHORT_PERIOD);
-        }
+    /// Returns whether the Region's first answer is outstanding.
+    pub(crate) const fn is_awaited(&self) -> bool {
+        self.finding.is_none() && self.due.is_some()
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        self.due.is_some_and(|due| due <= now)
+    }
+
+    fn schedule(&mut self, at: Instant) {
+        self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Request};
-use kms_aws::{FAILOVER_FROM, KEY_REGIONS, SignedRequest};
+use kms_aws::{CANNOT_SIGN, FAILOVER_FROM, KEY_REGIONS, SignedRequest};
 use kms_crypto::SecretAccessKey;
 use kms_failover::{Cause, Use};
 use kms_types::{KeyRef, RegionName};
@@ -51,11 +51,16 @@ impl Work {
         let addressed = self.addressed(endpoint, scope, self.head.clone(), self.body.clone());
         let mut request = addressed.unwrap_or_else(|| Request::from_parts(self.head.clone(), self.body.clone()));
 
-        // An error does not name the key of an alias, but a key's state concerns all its names.
-        if self.call.keys.iter().any(|named| named.alias(&self.home_name).is_some())
+        // The answer then shows without a check which Regions have the keys. An error also names the key of an alias,
+        // whose state concerns all its names.
+        if !self.call.keys.is_empty()
             && let Ok(home) = HeaderValue::from_str(self.home_name.as_str())
         {
             request.headers_mut().entry(KEY_REGIONS).or_insert(home);
+        }
+        // Only the agent knows this, and a forecast reads it from home's record.
+        if self.secret.is_err() {
+            request.headers_mut().entry(CANNOT_SIGN).or_insert(HeaderValue::from_static("true"));
         }
         request
     }

@@ -6,18 +6,23 @@ use crate::{Day, Head, LogName, Piece, RecordHash, Signature, Signer, SignerErro
 use kms_types::{RegionName, Timestamp};
 
 mod copying;
-mod folder;
+pub(crate) mod layout;
 mod line;
+mod mounts;
 mod moving;
 mod notes_file;
 mod retention;
+mod target;
 
-pub use folder::separate_folder;
+pub(crate) use copying::have_same_records;
+pub use mounts::remember_mounts;
 pub use moving::{ArchiveError, Destination, Moved};
 pub(crate) use moving::{Move, Remover};
 pub use notes_file::archive_notes;
-pub(crate) use notes_file::{keep_space_for_notes, read_notes};
+pub(crate) use notes_file::{NotesFile, keep_space_for_notes, read_notes};
 pub use retention::Retention;
+pub use target::ArchivePlace;
+pub(crate) use target::store_keys;
 
 /// The labels of a note's signature. The first version describes whole days that a Region has archived.
 const LABEL_V1: &[u8] = b"meridian audit archive v1\0";
@@ -70,7 +75,7 @@ pub struct ArchiveNote {
     pub log: LogName,
     /// When they were removed, or the last ones of them.
     pub time: Timestamp,
-    /// Where they were moved to, as the operator wrote it; empty if they have expired.
+    /// The folder that they were moved to; empty if they have expired.
     pub place: String,
     /// The days, oldest first.
     pub days: Vec<ArchivedDay>,
@@ -104,6 +109,21 @@ impl ArchivedDay {
     pub const fn last_piece(&self) -> Piece {
         Piece { day: self.day, start: self.pieces.last }
     }
+
+    /// Returns the head before their first record.
+    #[must_use]
+    pub const fn before(&self) -> Head {
+        Head { sequence: self.first.saturating_sub(1), hash: self.previous }
+    }
+
+    /// Returns whether a piece is one of them.
+    pub(crate) fn has(&self, piece: Piece) -> bool {
+        (self.first_piece()..=self.last_piece()).contains(&piece)
+    }
+
+    pub(crate) fn is_continued_by(&self, next: &Self) -> bool {
+        self.last == next.before()
+    }
 }
 
 impl ArchiveNote {
@@ -111,6 +131,12 @@ impl ArchiveNote {
     #[must_use]
     pub const fn has_expired(&self) -> bool {
         self.place.is_empty()
+    }
+
+    /// Returns the archive that the pieces were moved to, as the operator has named it; empty if they have expired.
+    #[must_use]
+    pub fn archive(&self) -> &str {
+        layout::archive_of_place(&self.place, self.log.region())
     }
 
     pub(crate) const fn keeper(&self) -> Keeper {

@@ -31,6 +31,11 @@ impl Day {
         Timestamp::from_millis(u64::try_from(start).unwrap_or_default())
     }
 
+    /// Returns the last instant of the day.
+    pub(crate) fn end(self) -> Timestamp {
+        Timestamp::from_millis(self.next().start().millis().saturating_sub(1))
+    }
+
     /// Returns the next day, or this one if it is the last that can be represented.
     pub(crate) fn next(self) -> Self {
         self.0.tomorrow().map_or(self, Self)
@@ -64,6 +69,13 @@ pub(crate) fn push_event_time(out: &mut Vec<u8>, time: Timestamp) {
     out.extend_from_slice(&[b'T', a, b, b':', c, d, b':', e, f, b'Z']);
 }
 
+/// Returns a time in the form of `eventTime`.
+pub(crate) fn event_time(time: Timestamp) -> String {
+    let mut text = Vec::new();
+    push_event_time(&mut text, time);
+    String::from_utf8_lossy(&text).into_owned()
+}
+
 /// Returns the digits of a number below 100. Every record has two dates, and `Display` is slow.
 fn two_digits(number: impl TryInto<u8>) -> [u8; 2] {
     let number = number.try_into().unwrap_or_default();
@@ -86,9 +98,7 @@ mod tests {
     use super::*;
 
     fn event_time(millis: u64) -> String {
-        let mut out = Vec::new();
-        push_event_time(&mut out, Timestamp::from_millis(millis));
-        String::from_utf8(out).unwrap()
+        super::event_time(Timestamp::from_millis(millis))
     }
 
     #[test]

@@ -113,22 +113,34 @@ impl RecordHash {
     /// Parses 64 lower-case hex digits. Returns `None` for any other text.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        parse_hex(text.as_bytes())?.try_into().ok().map(Self)
+        Self::from_hex(text.as_bytes())
+    }
+
+    fn from_hex(text: &[u8]) -> Option<Self> {
+        let (pairs, []) = text.as_chunks::<2>() else { return None };
+        let pairs: &[[u8; 2]; 32] = pairs.try_into().ok()?;
+
+        let mut bytes = [0; 32];
+        for (byte, pair) in bytes.iter_mut().zip(pairs) {
+            *byte = hex_byte(*pair)?;
+        }
+        Some(Self(bytes))
     }
 }
 
 /// Parses lower-case hex digits. Returns `None` for any other text.
 pub(crate) fn parse_hex(text: &[u8]) -> Option<Vec<u8>> {
-    let digit = |c: &u8| match c {
+    let (pairs, []) = text.as_chunks::<2>() else { return None };
+    pairs.iter().map(|pair| hex_byte(*pair)).collect()
+}
+
+fn hex_byte([high, low]: [u8; 2]) -> Option<u8> {
+    let digit = |c: u8| match c {
         b'0'..=b'9' => Some(c - b'0'),
         b'a'..=b'f' => Some(c - b'a' + 10),
         _ => None,
     };
-    let pairs = text.chunks_exact(2);
-    if !pairs.remainder().is_empty() {
-        return None;
-    }
-    pairs.map(|pair| Some(digit(pair.first()?)? << 4 | digit(pair.get(1)?)?)).collect()
+    Some(digit(high)? << 4 | digit(low)?)
 }
 
 impl fmt::Display for RecordHash {
@@ -266,7 +278,7 @@ impl<'a> SealedLine<'a> {
 
 fn split_hash(text: &[u8]) -> Option<(&[u8], RecordHash)> {
     let (rest, hex) = text.split_at_checked(text.len().checked_sub(HEX_LENGTH)?)?;
-    Some((rest, RecordHash(parse_hex(hex)?.try_into().ok()?)))
+    Some((rest, RecordHash::from_hex(hex)?))
 }
 
 #[cfg(test)]

@@ -109,7 +109,7 @@ impl ClosedPiece<'_> {
     /// Returns whether the piece has a summary of this version and of its length.
     fn has_usable_summary(self) -> io::Result<bool> {
         let length = self.files.open(self.piece)?.length()?;
-        Ok(Summary::open(self.files, self.piece, length)?.is_some())
+        Ok(Summary::open(self.files, self.piece, length)?.is_some_and(|summary| summary.is_present_version()))
     }
 
     /// Verifies the chain of the piece, and passes each record to `each`.

@@ -1,7 +1,7 @@
 //! Parses records for searches.
 
 use crate::summary::Term;
-use crate::{Head, RecordHash};
+use crate::{CallerName, Head, RecordHash};
 use kms_types::{KeyId, Timestamp};
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -45,10 +45,12 @@ impl Event {
     }
 }
 
-/// Reads the time of a record without parsing the rest. Its member comes after every text of a caller.
+/// Reads the time of a record without parsing the rest. Its object comes after every text of a caller, and has the time
+/// before those of the acknowledgements.
 pub(crate) fn time_in(record: &[u8]) -> Option<Timestamp> {
     const MEMBER: &[u8] = b",\"timeMillis\":";
-    let rest = record.get(memchr::memmem::rfind(record, MEMBER)? + MEMBER.len()..)?;
+    let own = record.get(memchr::memmem::rfind(record, b"\"meridian\":{")?..)?;
+    let rest = own.get(memchr::memmem::find(own, MEMBER)? + MEMBER.len()..)?;
     let digits = rest.get(..memchr::memchr(b',', rest)?)?;
     str::from_utf8(digits).ok()?.parse().ok().map(Timestamp::from_millis)
 }
@@ -235,9 +237,9 @@ impl<'a> RawEvent<'a> {
         resources.chain(parameters.chain(details).flatten()).map(|name| &**name)
     }
 
-    /// Returns whether the caller has this ARN, name, unique ID or access key ID, or is a session of this role.
-    pub(crate) fn is_by(&self, principal: &str) -> bool {
-        self.caller_names().any(|name| name == principal)
+    /// Returns whether the caller has this name, or is a session of this role.
+    pub(crate) fn is_by(&self, principal: CallerName<'_>) -> bool {
+        self.caller_names().any(|name| principal.means(name))
     }
 
     fn caller_names(&self) -> impl Iterator<Item = &str> {

@@ -5,8 +5,7 @@
 use crate::chain::SealedLine;
 use crate::verify::breaks::log_number;
 use crate::{
-    ArchiveNote, ArchivedDay, Chain, Day, DeclaredBreak, Filter, Head, LogFiles, SignedArchiveNote, SignedCheckpoint,
-    Start, tail,
+    Chain, Day, DeclaredBreak, Filter, Head, LogFiles, Piece, SignedArchiveNote, SignedCheckpoint, Start, tail,
 };
 use std::io;
 
@@ -35,7 +34,7 @@ impl Excerpt {
     /// If a file cannot be read.
     pub fn limit(&mut self, first: Option<Day>, last: Option<Day>) -> io::Result<()> {
         if let Some(last) = last {
-            self.end_with(last)?;
+            self.end_with(self.last_file_day(last)?)?;
         }
         if let Some(first) = first {
             self.begin_with(first)?;
@@ -50,14 +49,25 @@ impl Excerpt {
         Ok(())
     }
 
-    /// Returns the last archived or expired records that are not among the files, with their note.
-    #[must_use]
-    pub fn last_unread(&self) -> Option<(&ArchiveNote, &ArchivedDay)> {
-        let notes = self.archived.iter().map(|signed| &signed.note);
-        let removed = notes.flat_map(|note| note.days.iter().map(move |archived| (note, archived)));
-        removed
-            .filter(|(_, archived)| !self.files.has_all_of(archived))
-            .max_by_key(|(_, archived)| archived.last_piece())
+    /// Returns the last archived or expired piece that is not among the files.
+    fn last_unread(&self) -> Option<Piece> {
+        let removed = self.archived.iter().flat_map(|signed| &signed.note.days);
+        removed.filter(|archived| !self.files.has_all_of(archived)).map(|archived| archived.last_piece()).max()
+    }
+
+    /// Returns the day of the last files that have records up to `last`. That is a later day if a clock that was ahead has
+    /// named the next files: records from before a file's day show it.
+    fn last_file_day(&self, last: Day) -> io::Result<Day> {
+        let Some(next) = self.files.days().into_iter().find(|day| *day > last) else { return Ok(last) };
+        let of_next = self.files.clone().starting(next).ending(next);
+
+        // The first piece may have only the records with the wrong time.
+        for &piece in of_next.pieces().iter().take(2).chain(of_next.pieces().last()) {
+            if self.files.last_in(&[piece], u64::MAX)?.is_some_and(|record| Day::of(record.time) < next) {
+                return Ok(next);
+            }
+        }
+        Ok(last)
     }
 
     fn end_with(&mut self, last: Day) -> io::Result<()> {
@@ -80,7 +90,7 @@ impl Excerpt {
     }
 
     fn begin_with(&mut self, mut first: Day) -> io::Result<()> {
-        let last_unread = self.last_unread().map(|(_, archived)| archived.last_piece());
+        let last_unread = self.last_unread();
         // Up to the last archived piece that is not read, the notes lead to the range.
         let earlier = self.files.clone().only(|piece| piece.day < first && Some(piece) > last_unread);
         for day in earlier.days().into_iter().rev() {
@@ -88,7 +98,6 @@ impl Excerpt {
             let found = self.files.unless_damaged(day, found)?.unwrap_or_default();
             if let Some(record) = found.last().and_then(|found| self.intact(found.text.as_bytes(), day)) {
                 self.start = Start::After(Head { sequence: record.sequence, hash: record.hash });
-                self.archived.clear();
                 break;
             }
             first = day;

@@ -150,10 +150,9 @@ impl LookupAttribute {
 pub fn look_up(files: &LogFiles, query: &HistoryQuery, in_time: &dyn Fn() -> bool) -> io::Result<HistoryPage> {
     let mut page = Filling { query, events: Vec::new(), bytes: 0 };
     let question = query.question();
-    // A record is in a file of its day, or of the next one if it was written after midnight. Only a clock that was days
-    // ahead puts it into a later file, which a query with an end does not read.
-    let days = Day::of(query.from)..=Day::of(query.to).next();
-    let pieces = files.pieces().iter().rev().filter(|piece| days.contains(&piece.day));
+    // A record is never in the file of an earlier day. A clock that was ahead can put it into that of any later one.
+    let first_day = Day::of(query.from);
+    let pieces = files.pieces().iter().rev().filter(|piece| piece.day >= first_day);
     let mut pieces = pieces.filter(|piece| query.before.is_none_or(|before| piece.begin() < before)).peekable();
 
     while let Some(&piece) = pieces.next() {

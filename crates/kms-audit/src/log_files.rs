@@ -1,21 +1,22 @@
 //! The files of one log: its pieces in the order of the chain. A closed piece may be compressed; readers see the same
 //! lines at the same offsets.
 
-use crate::archive::{Keeper, read_notes};
-use crate::{
-    ArchivedDay, Cursor, Day, DiskVolume, Event, Filter, LogName, Search, SignedArchiveNote, Volume, VolumeFile,
-};
+use crate::archive::{Keeper, NotesFile};
+use crate::{ArchivedDay, Cursor, Day, Event, Filter, LogName, Search, SignedArchiveNote, Volume, VolumeFile};
+pub(crate) use archives::{ArchiveFolder, Archives};
 use content::{Codec, Content};
 pub use damaged::DamagedDays;
 use kms_types::Timestamp;
 pub(crate) use lines::{BLOCK, Line, LineKind, Lines, block_of};
+pub use marks::Run;
+pub(crate) use marks::{Mark, is_of_piece};
 pub use names::{Piece, is_verified_file};
 pub(crate) use names::{compressed_file, head_file, journal_file, plain_file, reserve_file, summary_file};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
+mod archives;
 mod blocks;
 pub(crate) mod content;
 mod damaged;
@@ -23,6 +24,7 @@ pub(crate) mod gzip;
 pub(crate) mod journal;
 mod lines;
 mod lookup;
+mod marks;
 pub(crate) mod names;
 pub(crate) mod zstandard;
 
@@ -30,8 +32,10 @@ pub(crate) mod zstandard;
 #[derive(Clone, Debug)]
 pub struct LogFiles {
     volume: Arc<dyn Volume>,
-    /// Directories with archived pieces. A later one takes precedence.
-    archives: Vec<Arc<dyn Volume>>,
+    /// The folders of the pieces that are not in the log's own directory.
+    archived: BTreeMap<Piece, Arc<ArchiveFolder>>,
+    /// Where a piece is looked for if it has moved since the files were listed.
+    archives: Archives,
     log: LogName,
     keeper: Keeper,
     pieces: Vec<Piece>,
@@ -39,6 +43,8 @@ pub struct LogFiles {
     plain: BTreeSet<Piece>,
     /// Pieces of that directory that have a summary.
     summarised: BTreeSet<Piece>,
+    /// Pieces of that directory that have several files, as after `unzstd`.
+    doubled: BTreeSet<Piece>,
     damaged: DamagedDays,
 }
 
@@ -51,13 +57,16 @@ impl LogFiles {
         let mut pieces = BTreeSet::new();
         let mut plain = BTreeSet::new();
         let mut summarised = BTreeSet::new();
+        let mut doubled = BTreeSet::new();
         for name in volume.names()? {
             let Some((piece, kind)) = names::parse(log.region(), &name) else { continue };
             if kind == names::Kind::Summary {
                 summarised.insert(piece);
                 continue;
             }
-            pieces.insert(piece);
+            if !pieces.insert(piece) {
+                doubled.insert(piece);
+            }
             if kind == names::Kind::Plain {
                 plain.insert(piece);
             }
@@ -65,73 +74,30 @@ impl LogFiles {
 
         Ok(Self {
             volume,
-            archives: Vec::new(),
+            archived: BTreeMap::new(),
+            archives: Archives::default(),
             log,
             keeper: Keeper::Region,
             pieces: pieces.into_iter().collect(),
             plain,
             summarised,
+            doubled,
             damaged: DamagedDays::default(),
         })
     }
 
-    /// Marks the files as a mirror's copy, which has notes of its own.
-    pub(crate) fn of_mirror(self) -> Self {
-        Self { keeper: Keeper::Mirror, ..self }
+    /// Says whose files these are. A mirror has notes of its own.
+    pub(crate) fn kept_by(self, keeper: Keeper) -> Self {
+        Self { keeper, ..self }
     }
 
-    /// Reads the notes of the pieces that were archived or have expired, oldest first. Signatures are not checked.
+    /// Reads the notes of the pieces that were archived or have expired, oldest first. Damaged ones are left out, and
+    /// signatures are not checked.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if their file contains anything else, and any error of the file system.
+    /// When their file cannot be read, or is too long.
     pub fn notes(&self) -> io::Result<Vec<SignedArchiveNote>> {
-        read_notes(&*self.volume, &self.log, self.keeper)
-    }
-
-    /// Adds the archived pieces of another directory, according to the notes beside the log. Ignores other pieces in that
-    /// directory, which may belong to a former log.
-    ///
-    /// # Errors
-    /// If the directory cannot be listed.
-    pub fn with_archive(mut self, archive: Arc<dyn Volume>, notes: &[SignedArchiveNote]) -> io::Result<Self> {
-        let there = Self::of(Arc::clone(&archive), self.log.clone())?;
-        let notes = notes.iter().map(|signed| &signed.note).filter(|note| note.log == self.log);
-        for archived in notes.flat_map(|note| &note.days) {
-            self.pieces.extend(there.pieces_of(archived));
-        }
-
-        self.pieces.sort_unstable();
-        self.pieces.dedup();
-        self.archives.push(archive);
-        Ok(self)
-    }
-
-    /// Adds the archived pieces of each note, from the folder that `folder_of` names for it. Skips a folder that cannot be
-    /// listed: it may be on another machine, or not mounted.
-    #[must_use]
-    pub fn with_folders(
-        mut self,
-        notes: &[SignedArchiveNote],
-        folder_of: impl Fn(&SignedArchiveNote) -> PathBuf,
-    ) -> Self {
-        let archived: Vec<SignedArchiveNote> =
-            notes.iter().filter(|signed| !signed.note.has_expired()).cloned().collect();
-        for notes in archived.chunk_by(|one, next| folder_of(one) == folder_of(next)) {
-            let Some(folder) = notes.first().map(&folder_of) else { continue };
-            if let Ok(more) = self.clone().with_archive(Arc::new(DiskVolume::new(folder)), notes) {
-                self = more;
-            }
-        }
-        self
-    }
-
-    /// Adds the archived pieces from the folders that their notes name.
-    ///
-    /// # Errors
-    /// As for [`Self::notes`].
-    pub fn with_noted_archives(self) -> io::Result<Self> {
-        let notes = self.notes()?;
-        Ok(self.with_folders(&notes, |signed| PathBuf::from(&signed.note.place)))
+        Ok(NotesFile::read(&*self.volume, self.log.region(), self.keeper)?.notes)
     }
 
     /// Returns the time of the oldest record, if earlier ones were archived or have expired and a search from `from` on would
@@ -241,39 +207,58 @@ impl LogFiles {
         self.summarised.contains(&piece)
     }
 
+    /// Returns the listing of the folder that has a piece, if the piece has several files there.
+    pub(crate) fn folder_with_several_files(&self, piece: Piece) -> Option<&Self> {
+        let folder = self.archived.get(&piece).map_or(self, |folder| &folder.files);
+        folder.doubled.contains(&piece).then_some(folder)
+    }
+
+    /// Returns the pieces that have a summary and no other file.
+    pub(crate) fn summaries_without_piece(&self) -> impl Iterator<Item = Piece> {
+        self.summarised.iter().copied().filter(|piece| self.pieces.binary_search(piece).is_err())
+    }
+
     /// Opens a piece. Its file may have been compressed since the pieces were listed, or moved to a known archive.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`] if it has been removed, and errors of reading.
     pub(crate) fn open(&self, piece: Piece) -> io::Result<Content> {
-        let plain = self.name(piece);
-        for volume in self.volumes() {
-            if let Some(file) = unless_missing(volume.open(&plain))? {
-                return Ok(Content::plain(file).starting_at(piece.start));
-            }
-            for codec in Codec::ALL {
-                let name = compressed_file(self.log.region(), piece, codec);
-                if let Some(content) = unless_missing(Content::compressed(volume, &name, codec))? {
-                    return Ok(content.starting_at(piece.start));
-                }
-            }
+        let mut content = self.open_in(self.volume_of(piece), piece)?;
+        if content.is_none()
+            && let Some(folder) = self.moved_to(piece)?
+        {
+            content = self.open_in(&*folder, piece)?;
         }
-        Err(io::Error::new(io::ErrorKind::NotFound, format!("{plain} was moved or removed")))
+
+        let removed = || io::Error::new(io::ErrorKind::NotFound, format!("{} was moved or removed", self.name(piece)));
+        Ok(content.ok_or_else(removed)?.starting_at(piece.start))
     }
 
-    /// Opens the file with the summary of a piece; `None` if it has none.
-    pub(crate) fn open_summary(&self, piece: Piece) -> io::Result<Option<Box<dyn VolumeFile>>> {
-        let name = summary_file(self.log.region(), piece);
-        for volume in self.volumes() {
-            if let Some(file) = unless_missing(volume.open(&name))? {
-                return Ok(Some(file));
+    fn open_in(&self, volume: &dyn Volume, piece: Piece) -> io::Result<Option<Content>> {
+        if let Some(file) = unless_missing(volume.open(&self.name(piece)))? {
+            return Ok(Some(Content::plain(file)));
+        }
+        for codec in Codec::ALL {
+            let name = compressed_file(self.log.region(), piece, codec);
+            if let Some(content) = unless_missing(Content::compressed(volume, &name, codec))? {
+                return Ok(Some(content));
             }
         }
         Ok(None)
     }
 
-    fn volumes(&self) -> impl Iterator<Item = &dyn Volume> {
-        std::iter::once(&self.volume).chain(self.archives.iter().rev()).map(|volume| &**volume)
+    /// Opens the file with the summary of a piece; `None` if it has none.
+    pub(crate) fn open_summary(&self, piece: Piece) -> io::Result<Option<Box<dyn VolumeFile>>> {
+        unless_missing(self.volume_of(piece).open(&summary_file(self.log.region(), piece)))
+    }
+
+    /// Returns how many pieces may be read together with this one.
+    pub(crate) fn parallel_reads(&self, piece: Piece) -> usize {
+        self.volume_of(piece).parallel_reads()
+    }
+
+    fn volume_of(&self, piece: Piece) -> &dyn Volume {
+        self.archived.get(&piece).map_or(&*self.volume, |folder| folder.files.volume())
     }
 
     /// Reads the lines of one piece from an offset in its day on, or from its start.

@@ -1,10 +1,7 @@
 //! A mirror: verified copies of all logs of a cluster, on another machine.
 //!
-//! ```text
-//! cluster                                  the cluster's name; the running mirror locks this file
-//! REGION/0001/audit-REGION-*.jsonl         one unbroken chain, in pieces
-//! REGION/0002/…                            the next one, such as after a lost disk
-//! ```
+//! It has the layout of an archive (`archive/layout.rs`). The running mirror locks the file `cluster`. A record that does
+//! not continue a Region's newest folder begins another one, such as after a lost disk.
 //!
 //! Plain files only grow, and no record is stored twice, so a log shipper can follow them.
 
@@ -19,7 +16,7 @@ pub use packing::{pack_lines, unpack_lines};
 pub use upkeep::{MirrorRetention, MirrorUpkeep, PlainLimits};
 
 use crate::chain::SealedLine;
-use crate::{Chain, DiskVolume, Head, LogName, Retention};
+use crate::{Chain, DiskVolume, Head, LogFiles, LogName, Retention, Uuid};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -53,22 +50,36 @@ pub enum MirrorError {
 /// The copies of one Region's logs, open for writing. After an error it must be opened again.
 #[derive(Debug)]
 pub struct Mirror {
-    /// The Region's folder.
-    directory: PathBuf,
+    /// The mirror's directory.
+    root: PathBuf,
     chain: Chain,
     /// The newest copy, with its folder.
     newest: Option<(PathBuf, LogCopy)>,
     /// What the length of pieces follows from; `None` until pieces are allowed.
     retention: Option<Retention>,
+    /// Draws the random part of a folder's name; `None` until such names are allowed.
+    draw: Option<fn() -> Uuid>,
 }
 
 impl Mirror {
-    fn open(directory: PathBuf, log: LogName) -> Result<Self, MirrorError> {
-        let open = |folder: PathBuf| {
-            LogCopy::open(Arc::new(DiskVolume::for_group(folder.clone())), log.clone()).map(|copy| (folder, copy))
-        };
-        let newest = directory::folders(&directory)?.pop().map(|(_, folder)| open(folder)).transpose()?;
-        Ok(Self { directory, chain: Chain::new(log), newest, retention: None })
+    fn open(root: PathBuf, log: LogName) -> Result<Self, MirrorError> {
+        let mut mirror = Self { root, chain: Chain::new(log), newest: None, retention: None, draw: None };
+        mirror.open_newest()?;
+        Ok(mirror)
+    }
+
+    fn open_newest(&mut self) -> Result<(), MirrorError> {
+        if let Some(MirroredLog { folder, .. }) = self.logs()?.pop() {
+            let copy = LogCopy::open(Arc::new(DiskVolume::for_group(folder.clone())), self.chain.log().clone())?;
+            self.newest = Some((folder, copy));
+        }
+        Ok(())
+    }
+
+    /// Gives new folders a random part in their names. Version 0.5 does not read them, so allow them once format level 11
+    /// is in force.
+    pub const fn allow_unique_names(&mut self, draw: fn() -> Uuid) {
+        self.draw = Some(draw);
     }
 
     /// Allows pieces within a day, of a length that suits these limits. Version 0.4 does not read them, so allow them once
@@ -94,7 +105,7 @@ impl Mirror {
     /// # Errors
     /// When a folder cannot be listed.
     pub fn logs(&self) -> io::Result<Vec<MirroredLog>> {
-        directory::logs_in(&self.directory, self.chain.log())
+        directory::logs_in(&self.root, self.chain.log())
     }
 
     /// Returns records at growing distances from the end of each copy, newest first. A Region that continues an older copy
@@ -104,17 +115,27 @@ impl Mirror {
     /// When a file cannot be read.
     pub fn landmarks(&self) -> io::Result<Vec<Head>> {
         let mut landmarks = Vec::new();
-        for log in self.logs()?.iter().rev() {
-            let Some(last) = log.last()? else { continue };
-            let distances = (0..u64::BITS).map(|power| (1_u64 << power) - 1);
-            for sequence in distances.map_while(|distance| last.head.sequence.checked_sub(distance)) {
-                landmarks.extend(log.files.record(sequence)?);
-                if landmarks.len() == LANDMARKS_MAX {
-                    return Ok(landmarks);
-                }
+        for files in self.with_archives()?.iter().rev() {
+            let noted: Vec<Head> = files.notes()?.iter().flat_map(|it| &it.note.days).map(|day| day.last).collect();
+            let last = files.last_in(files.pieces(), u64::MAX)?.map(|mark| mark.head).max(noted.last().copied());
+            let last = last.map_or(0, |head| head.sequence);
+
+            let mut of_copy = Vec::new();
+            for distance in (0..u64::BITS).map(|power| (1_u64 << power) - 1).take_while(|distance| *distance < last) {
+                // Of expired records, only the notes have a hash.
+                let in_note = noted.iter().rfind(|head| head.sequence <= last - distance).copied();
+                of_copy.extend(files.intact_record(last - distance)?.or(in_note));
             }
+            of_copy.dedup();
+            landmarks.extend(of_copy);
         }
+        landmarks.truncate(LANDMARKS_MAX);
         Ok(landmarks)
+    }
+
+    /// Returns the files of each copy with the pieces that it has archived, oldest first.
+    fn with_archives(&self) -> io::Result<Vec<LogFiles>> {
+        self.logs()?.into_iter().map(|log| log.files.with_noted_archives()).collect()
     }
 
     /// Verifies lines of the Region's log, and stores the records that the mirror lacks. A record that does not continue
@@ -153,8 +174,8 @@ impl Mirror {
         // An empty copy was begun before a crash, and takes any record.
         if !is_next(run) && (head.is_some() || self.newest.is_none()) {
             self.newest.take().map(|(_, copy)| copy.close()).transpose()?;
-            directory::create_next_folder(&self.directory)?;
-            self.newest = Self::open(self.directory.clone(), self.chain.log().clone())?.newest;
+            directory::create_next_folder(&self.root, self.chain.log().region(), self.draw.map(|draw| draw()))?;
+            self.open_newest()?;
         }
         let (_, copy) = self.newest.as_mut().ok_or(io::Error::from(io::ErrorKind::NotFound))?;
         if let Some(retention) = self.retention {
@@ -165,9 +186,9 @@ impl Mirror {
 
     /// Returns how many of consecutive records the mirror has. They are the first ones, because a hash covers the chain.
     fn count_known(&self, run: &[(&str, SealedLine<'_>)]) -> io::Result<usize> {
-        let (logs, mut failure) = (self.logs()?, None);
+        let (logs, mut failure) = (self.with_archives()?, None);
         let mut has = |head: Head| {
-            let mut found = logs.iter().rev().map(|log| log.files.record(head.sequence));
+            let mut found = logs.iter().rev().map(|files| files.intact_record(head.sequence));
             found.any(|found| found.map_err(|error| failure = Some(error)) == Ok(Some(head)))
         };
         // A copy can begin within the run, and the records before it are new then.

@@ -4,6 +4,7 @@
 //! Regions have countersigned. Every Region stores them, and they contradict the new chain.
 
 use crate::event::{RawDetails, RawEvent};
+use crate::verify::Wanted;
 use crate::verify::breaks::log_number;
 use crate::{
     DeclaredBreak, Evidence, Flaw, Head, LogFiles, LogName, Report, SignedArchiveNote, SignedCheckpoint, Start,
@@ -19,11 +20,9 @@ use std::time::Duration;
 mod changes;
 mod checkpoints;
 mod discrepancy;
-mod key_uses;
 mod removals;
 
 pub use discrepancy::Discrepancy;
-pub use key_uses::{KeyUse, KeyUses};
 
 /// Most discrepancies that are listed. Further ones are only counted.
 const DISCREPANCIES_MAX: usize = 10_000;
@@ -111,7 +110,7 @@ impl Reconciliation {
         self.discrepancies_total == 0 && self.reports.iter().all(Report::is_clean)
     }
 
-    fn find(&mut self, discrepancy: Discrepancy) {
+    pub(crate) fn find(&mut self, discrepancy: Discrepancy) {
         self.discrepancies_total += 1;
         if self.discrepancies.len() < DISCREPANCIES_MAX {
             self.discrepancies.push(discrepancy);
@@ -173,10 +172,7 @@ fn read_log(
         verifier,
     };
     let mut verification = crate::verify::Verification::new(name, &evidence);
-    verification.read(log.files, |line, head| {
-        if !may_be_relevant(line) {
-            return;
-        }
+    verification.read(log.files, Wanted { checks_summaries: false, needs_line: may_be_relevant }, |line, head| {
         let Some(event) = RawEvent::parse(line) else { return };
         if let (Some(changes), Some(index)) = (changes.as_deref_mut(), event.meridian.control_log_index)
             && let Some(discrepancy) = changes.record(name.region(), index, &event.name, head.sequence)

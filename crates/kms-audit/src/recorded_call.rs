@@ -31,12 +31,27 @@ pub enum ReadLine {
     Session(RecordedCall),
     /// A background check of the agent for this principal.
     FailoverCheck(String),
-    /// This principal has changed a key, an alias or a grant.
-    Change(String),
+    /// Any other successful call of KMS. It reads or changes what belongs to one Region.
+    Regional(RegionalCall),
     /// This number of calls has no record, or none that can be read.
     Missing(u64),
     /// Any other record.
     Other,
+}
+
+/// A successful call such as `CreateGrant` or `ListAliases`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RegionalCall {
+    /// The ARN of the user, or of the session's role.
+    pub principal: String,
+    /// The unique ID of the user. Empty for a session, so that all sessions of a role are one group.
+    pub user_id: String,
+    /// The operation.
+    pub operation: KmsOperation,
+    /// The key of a grant that was created or ended. Other calls have none, so that a scan of all keys is one group.
+    pub key: Option<KeyArn>,
+    /// The caller's user agent.
+    pub user_agent: String,
 }
 
 /// How a recorded call has ended.
@@ -91,9 +106,10 @@ impl ReadLine {
         let (mut members, is_whole) = match serde_json::from_str::<Box<Members>>(line) {
             Ok(members) => (members, true),
             Err(_other_types) => match serde_json::from_str(line) {
-                Ok(Outline { user_identity, event_source, event_name, error_code, meridian }) => {
+                Ok(Outline { user_identity, event_source, event_name, user_agent, error_code, meridian }) => {
+                    let rest = Members::default();
                     let members =
-                        Members { user_identity, event_source, event_name, error_code, meridian, ..Members::default() };
+                        Members { user_identity, event_source, event_name, user_agent, error_code, meridian, ..rest };
                     (Box::new(members), false)
                 }
                 Err(_no_record) => return (Self::Missing(1), None),
@@ -107,6 +123,18 @@ impl ReadLine {
             read => read,
         };
         (read, Some(time))
+    }
+
+    /// Gives a renamed user its present ARN. `arns` has those by unique ID.
+    pub fn rename_user(&mut self, arns: &BTreeMap<String, String>) {
+        let (arn, unique_id) = match self {
+            Self::Use(RecordedCall(members)) => (&mut members.user_identity.arn, &members.user_identity.principal_id),
+            Self::Regional(call) => (&mut call.principal, &call.user_id),
+            _ => return,
+        };
+        if let Some(present) = arns.get(unique_id) {
+            arn.clone_from(present);
+        }
     }
 
     fn of(call: RecordedCall) -> Self {
@@ -130,15 +158,25 @@ impl ReadLine {
             DescribeKey | GenerateRandom | GetPublicKey => Self::Use(call),
             _ if members.request_parameters.dry_run => Self::Other,
             _ if operation.uses_material() => Self::Use(call),
-            _ if !operation.is_read_only() && call.outcome() == CallOutcome::Served => {
-                Self::Change(call.principal().to_owned())
-            }
+            _ if call.outcome() == CallOutcome::Served => Self::Regional(call.into_regional(operation)),
             _ => Self::Other,
         }
     }
 }
 
 impl RecordedCall {
+    fn into_regional(self, operation: KmsOperation) -> RegionalCall {
+        use KmsOperation::{CreateGrant, RetireGrant, RevokeGrant};
+
+        let key = match (operation, self.0.resources.first().map(|resource| KeyRef::parse(&resource.arn))) {
+            (CreateGrant | RetireGrant | RevokeGrant, Some(Ok(KeyRef::Arn(arn)))) => Some(arn),
+            _ => None,
+        };
+        let principal = self.principal().to_owned();
+        let user_id = if self.session_began().is_none() { self.0.user_identity.principal_id } else { String::new() };
+        RegionalCall { principal, user_id, operation, key, user_agent: self.0.user_agent }
+    }
+
     /// Returns a line that [`ReadLine::parse`] reads as this call.
     #[must_use]
     pub fn to_line(&self) -> String {
@@ -204,6 +242,18 @@ impl RecordedCall {
     #[must_use]
     pub fn is_attested(&self) -> bool {
         !self.0.additional_event_data.recipient.is_empty()
+    }
+
+    /// Returns whether the agent has relayed the call.
+    #[must_use]
+    pub fn is_via_agent(&self) -> bool {
+        self.0.additional_event_data.via_agent
+    }
+
+    /// Returns whether the agent has relayed the call, and could not have signed it for another Region.
+    #[must_use]
+    pub fn is_unsignable(&self) -> bool {
+        self.0.additional_event_data.agent_cannot_sign
     }
 
     /// Returns the access key ID. A caller of gRPC has a certificate instead.
@@ -394,7 +444,7 @@ mod tests {
     fn a_use_that_cannot_be_read_counts_as_missing() {
         let tags = json!({"tags": [{"tagKey": "a"}]});
         assert_eq!(read("Encrypt", &tags), ReadLine::Missing(1));
-        assert!(matches!(read("CreateKey", &tags), ReadLine::Change(_)));
+        assert!(matches!(read("CreateKey", &tags), ReadLine::Regional(_)));
         assert_eq!(read("Encrypt", &json!({"dryRun": true})), ReadLine::Other);
         assert_eq!(ReadLine::parse("{"), (ReadLine::Missing(1), None));
     }

@@ -2,17 +2,21 @@
 
 mod filter;
 mod grouped;
+mod holes;
 mod tail;
 
 pub use filter::{Filter, WantedOutcome};
-pub use tail::{TAIL_RECORDS_MAX, tail, tail_while};
+pub use holes::{Hole, Sequences};
+pub use tail::{TAIL_RECORDS_MAX, Tail, tail, tail_while};
 
 use crate::event::Event;
-use crate::log_files::{LineKind, Lines, LogFiles, Piece, block_of};
+use crate::log_files::{BLOCK, LineKind, Lines, LogFiles, Piece, block_of, is_of_piece};
 use crate::summary::Question;
 use crate::{CallGroup, Day};
 use filter::Read;
 use grouped::Grouped;
+use holes::{Continuity, Place};
+use kms_types::Timestamp;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
@@ -62,6 +66,14 @@ pub struct Search {
     grouped: Option<Grouped>,
     cursor: Option<Cursor>,
     unreadable: u64,
+    /// Only a search within a range has this. It reports holes, and continues after them.
+    continuity: Option<Continuity>,
+    /// A hole at the start, for the first page.
+    first_hole: Option<Hole>,
+    /// The pieces that may have records outside the range, so that their groups do not apply.
+    cut_pieces: Vec<Piece>,
+    /// The last piece of the range.
+    last_piece: Option<Piece>,
 }
 
 /// The piece that is being read.
@@ -70,6 +82,8 @@ struct Reading {
     day: Day,
     /// The lines of the present block.
     lines: Lines,
+    /// Its number.
+    block: u64,
     /// The further blocks to read.
     blocks: std::vec::IntoIter<u64>,
 }
@@ -78,13 +92,22 @@ impl Search {
     /// Starts a search. It reads only the blocks that can match.
     #[must_use]
     pub fn new(files: LogFiles, filter: Filter) -> Self {
-        let files = match filter.from {
-            Some(from) => files.starting(Day::of(from)),
-            None => files,
+        let mut search = Self {
+            question: filter.question(),
+            last_piece: files.pieces().last().copied(),
+            files,
+            filter,
+            pieces: VecDeque::new(),
+            reading: None,
+            grouped: None,
+            cursor: None,
+            unreadable: 0,
+            continuity: None,
+            first_hole: None,
+            cut_pieces: Vec::new(),
         };
-        let pieces = files.pieces().iter().copied().collect();
-        let question = filter.question();
-        Self { files, filter, question, pieces, reading: None, grouped: None, cursor: None, unreadable: 0 }
+        search.pieces = search.wanted(search.files.pieces());
+        search
     }
 
     /// Continues a search at a position, such as the end of an earlier search in a log that has grown since.
@@ -93,11 +116,44 @@ impl Search {
     /// When the file cannot be opened.
     pub fn resume(files: LogFiles, filter: Filter, cursor: Cursor) -> io::Result<Self> {
         let mut search = Self::new(files, filter);
-        search.pieces = search.files.pieces_from(cursor).iter().copied().collect();
-        search.cursor = Some(cursor);
+        search.turn_to(cursor)?;
+        Ok(search)
+    }
 
-        if let Some(piece) = search.pieces.pop_front_if(|piece| piece.begin() < cursor) {
-            search.open(piece, cursor.offset)?;
+    /// Starts a search within a range of records, or continues one at a position. Its pages name the records of the range
+    /// that it cannot read. It returns no record that was altered.
+    ///
+    /// # Errors
+    /// When a file cannot be read for another reason than damage.
+    pub fn within(files: LogFiles, filter: Filter, range: Sequences, cursor: Option<Cursor>) -> io::Result<Self> {
+        let mut search = Self::new(files, filter);
+        let files = &search.files;
+        let continuity = Continuity::new(files, range);
+        if range.last < u64::MAX {
+            let ending =
+                files.pieces().get(files.index_of(range.last)?..=files.last_index_for(range.last)?).unwrap_or_default();
+            search.last_piece = ending.last().copied();
+            search.cut_pieces.extend(ending);
+        }
+
+        let first_piece = files.pieces().get(files.index_of(range.first)?).copied();
+        let Some(start) = cursor.or(first_piece.map(Piece::begin)) else {
+            search.first_hole = Some(Hole { records: range, after: None, before: None, is_damage: false });
+            search.cursor = Some(Piece::from(Day::of(Timestamp::default())).begin());
+            return Ok(search);
+        };
+        if first_piece.is_some_and(|piece| start == piece.begin()) {
+            let first = files.mark_from(start)?;
+            search.cut_pieces.extend(first_piece.filter(|_| first.is_some_and(|it| it.head.sequence < range.first)));
+        }
+        // The oldest pieces may have been removed since the caller has chosen the range or got the cursor.
+        if files.pieces().first().is_none_or(|oldest| start <= oldest.begin()) {
+            search.first_hole = continuity.hole(files, start, start, false)?.0;
+        }
+
+        search.continuity = Some(continuity);
+        if let Err(error) = search.turn_to_intact(start) {
+            search.first_hole = search.pass_error(start, error)?;
         }
         Ok(search)
     }
@@ -135,10 +191,10 @@ impl Search {
     /// # Errors
     /// When a file cannot be read.
     pub fn page(&mut self, bounds: PageBounds) -> io::Result<Page> {
-        let mut page = Page::default();
+        let mut page = Page { hole: self.first_hole.take(), ..Page::default() };
         let mut bytes = 0;
         let mut lines = 0;
-        while lines < bounds.lines {
+        while lines < bounds.lines && page.hole.is_none() {
             if self.collect_groups()? {
                 // A page has either records or groups, so that the reader gets them in the order of the log.
                 if let (true, Some(grouped)) = (page.found.is_empty(), &mut self.grouped) {
@@ -158,6 +214,10 @@ impl Search {
                     lines += 1;
                 }
                 Step::Passed => lines += 1,
+                Step::Broken(hole) => {
+                    page.hole = hole;
+                    lines = lines.saturating_add(LINES_PER_PIECE);
+                }
                 Step::Turned if self.cursor != before => lines = lines.saturating_add(LINES_PER_PIECE),
                 // Not counted, because otherwise a page might end without progress.
                 Step::Turned => {}
@@ -175,18 +235,19 @@ impl Search {
         let Some(grouped) = &mut self.grouped else { return Ok(false) };
         if self.reading.is_none()
             && !grouped.has_waiting()
-            && let Some(end) = grouped.collect(&self.files, &self.question, &mut self.pieces)?
+            && let Some(end) = grouped.collect(&self.files, &self.question, &mut self.pieces, &self.cut_pieces)?
         {
             self.cursor = Some(end);
+            self.skip();
         }
-        Ok(grouped.has_waiting())
+        Ok(self.grouped.as_ref().is_some_and(|grouped| grouped.has_waiting()))
     }
 
     fn next_found(&mut self) -> io::Result<Option<Found>> {
         loop {
             match self.step()? {
                 Step::Found(found) => return Ok(Some(*found)),
-                Step::Passed | Step::Turned => {}
+                Step::Passed | Step::Turned | Step::Broken(_) => {}
                 Step::Ended => return Ok(None),
             }
         }
@@ -194,15 +255,38 @@ impl Search {
 
     /// Processes the next line, or turns to the next block or piece.
     fn step(&mut self) -> io::Result<Step> {
-        let Some(Reading { day, lines, blocks }) = &mut self.reading else {
+        let next_piece = self.pieces.front().map(|piece| piece.begin());
+        let error = match self.step_or_fail() {
+            Ok(step) => return Ok(step),
+            Err(error) => error,
+        };
+
+        let in_piece = self.reading.as_ref().map(|it| Cursor { day: it.day, offset: it.lines.position() });
+        match in_piece.or(next_piece) {
+            Some(at) => self.pass_error(at, error).map(Step::Broken),
+            None => Err(error),
+        }
+    }
+
+    fn step_or_fail(&mut self) -> io::Result<Step> {
+        let Some(Reading { day, lines, block, blocks }) = &mut self.reading else {
             let Some(piece) = self.pieces.pop_front() else { return Ok(Step::Ended) };
             self.open(piece, piece.start)?;
             return Ok(Step::Turned);
         };
         let Some(line) = lines.next_line()? else {
-            match blocks.next() {
-                Some(block) => lines.enter_block(block, 0)?,
+            let is_last_block = *block + 1 >= lines.piece_length()?.div_ceil(BLOCK);
+            let next = blocks.next();
+            let skips_lines = next.map_or(!is_last_block, |next| next != *block + 1);
+            match next {
+                Some(next) => {
+                    *block = next;
+                    lines.enter_block(next, 0)?;
+                }
                 None => self.leave_piece(),
+            }
+            if skips_lines {
+                self.skip();
             }
             return Ok(Step::Turned);
         };
@@ -212,30 +296,128 @@ impl Search {
             return Ok(Step::Turned);
         }
 
-        self.cursor = Some(Cursor { day: *day, offset: line.end });
-        match self.filter.read(line.bytes) {
-            Read::Wanted(event, text) => {
-                return Ok(Step::Found(Box::new(Found { day: *day, offset: line.offset, text, event: *event })));
+        let day = *day;
+        let [start, end] = [line.offset, line.end].map(|offset| Cursor { day, offset });
+        self.cursor = Some(end);
+        let found =
+            |event: Box<Event>, text| Step::Found(Box::new(Found { day, offset: line.offset, text, event: *event }));
+        let Some(continuity) = &mut self.continuity else {
+            match self.filter.read(line.bytes) {
+                Read::Wanted(event, text) => return Ok(found(event, text)),
+                Read::Other => {}
+                Read::Unreadable => self.unreadable += 1,
             }
-            Read::Other => {}
-            Read::Unreadable => self.unreadable += 1,
+            return Ok(Step::Passed);
+        };
+
+        let continues_at = match continuity.place_of(day, &line) {
+            Place::Passed => return Ok(Step::Passed),
+            Place::Beyond => {
+                self.end();
+                return Ok(Step::Ended);
+            }
+            Place::AfterJump => start,
+            Place::Damaged => end,
+            Place::Due(sequence) => match self.filter.read(line.bytes) {
+                Read::Other => return Ok(Step::Passed),
+                Read::Wanted(event, text) => {
+                    continuity.pass(sequence);
+                    return Ok(found(event, text));
+                }
+                Read::Unreadable => end,
+            },
+        };
+        self.pass_hole(start, continues_at, true).map(Step::Broken)
+    }
+
+    /// Continues after a piece or block that is damaged or was removed. Only a search within a range does that.
+    fn pass_error(&mut self, at: Cursor, error: io::Error) -> io::Result<Option<Hole>> {
+        if self.continuity.is_none() || !is_of_piece(&error) {
+            return Err(error);
         }
-        Ok(Step::Passed)
+        let later = Cursor { offset: at.offset.saturating_add(1), ..at };
+        self.pass_hole(at, later, error.kind() == io::ErrorKind::InvalidData)
+    }
+
+    /// Continues with the first unaltered record from `from` on. Returns the records that are missing before it.
+    fn pass_hole(&mut self, at: Cursor, from: Cursor, is_damage: bool) -> io::Result<Option<Hole>> {
+        let Some(continuity) = &mut self.continuity else { return Ok(None) };
+        let (hole, next) = continuity.hole(&self.files, at, from, is_damage)?;
+        if let Some(hole) = hole {
+            continuity.pass(hole.records.last);
+        }
+
+        match next {
+            Some(next) => self.turn_to_intact(next)?,
+            None => self.end(),
+        }
+        Ok(hole)
+    }
+
+    /// Continues with the line at a position.
+    fn turn_to(&mut self, cursor: Cursor) -> io::Result<()> {
+        self.pieces = self.wanted(self.files.pieces_from(cursor));
+        self.reading = None;
+        self.cursor = Some(cursor);
+        self.skip();
+
+        match self.pieces.pop_front_if(|piece| piece.begin() < cursor) {
+            Some(piece) => self.open(piece, cursor.offset),
+            None => Ok(()),
+        }
+    }
+
+    /// The same for a search within a range. If the next wanted block is damaged, the next step meets that damage again.
+    fn turn_to_intact(&mut self, cursor: Cursor) -> io::Result<()> {
+        match self.turn_to(cursor) {
+            Err(error) if is_of_piece(&error) && self.reading.is_some() => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Returns those of some pieces that can have wanted records. A record is never in the file of a day before its own.
+    fn wanted(&self, pieces: &[Piece]) -> VecDeque<Piece> {
+        let first_day = self.filter.from.map(Day::of);
+        pieces.iter().copied().filter(|piece| Some(piece.day) >= first_day && Some(*piece) <= self.last_piece).collect()
     }
 
     /// Begins to read the blocks of a piece that can match, from the line at an offset on.
     fn open(&mut self, piece: Piece, offset: u64) -> io::Result<()> {
-        if let Some((mut lines, mut blocks)) = self.files.blocks(piece, &self.question)? {
-            blocks.retain(|block| *block >= block_of(offset - piece.start));
-            let mut blocks = blocks.into_iter();
-            if let Some(first) = blocks.next() {
-                lines.enter_block(first, offset)?;
-                self.reading = Some(Reading { day: piece.day, lines, blocks });
-                return Ok(());
+        let Some((mut lines, mut blocks)) = self.files.blocks(piece, &self.question)? else {
+            if self.continuity.is_some() {
+                return Err(io::ErrorKind::NotFound.into());
             }
+            self.leave_piece();
+            return Ok(());
+        };
+
+        blocks.retain(|block| *block >= block_of(offset - piece.start));
+        let mut blocks = blocks.into_iter();
+        let first = blocks.next();
+        if first != Some(0) {
+            self.skip();
         }
-        self.leave_piece();
-        Ok(())
+        let Some(block) = first else {
+            self.leave_piece();
+            return Ok(());
+        };
+
+        // The reading comes first, so that it shows where an error is.
+        let entered = lines.enter_block(block, offset);
+        self.reading = Some(Reading { day: piece.day, lines, block, blocks });
+        entered
+    }
+
+    /// Records that the search leaves out lines.
+    const fn skip(&mut self) {
+        if let Some(continuity) = &mut self.continuity {
+            continuity.skip();
+        }
+    }
+
+    fn end(&mut self) {
+        self.reading = None;
+        self.pieces.clear();
     }
 
     fn leave_piece(&mut self) {
@@ -253,6 +435,8 @@ enum Step {
     Passed,
     /// No complete line: the end of a block or piece, or the beginning of the next.
     Turned,
+    /// The search has passed damage, which may have taken records of its range.
+    Broken(Option<Hole>),
     Ended,
 }
 
@@ -276,6 +460,8 @@ pub struct Page {
     pub groups: Vec<CallGroup>,
     /// The names in the encryption context whose values these groups or later ones lack, in lower case.
     pub emptied: BTreeSet<String>,
+    /// Records after these that a search within a range has not read.
+    pub hole: Option<Hole>,
     /// Whether the search has reached the end of the log.
     pub ended: bool,
 }

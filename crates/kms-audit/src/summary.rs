@@ -5,13 +5,16 @@
 //! Readers ignore one that is damaged, or of another version or length, and read the records.
 //!
 //! ```text
-//! header   "MASUMM01" (8)   length of the piece, earliest time, latest time, place of the calls (8 each)   check (8)
+//! header   "MASUMM02" (8)   length of the piece, earliest time, latest time, place of the calls (8 each)   check (8)
 //! blocks   a Zstandard frame; for each block: earliest time, latest time, length of its filter (8 each), the filter
 //! calls    a Zstandard frame (`calls.rs`), unless the calls differ too much
 //! ```
 //!
 //! Numbers are little-endian, and times are milliseconds. Any change of the terms or of a call's members needs a new
 //! version, because verification builds each summary again and compares.
+//!
+//! Archives and mirrors keep summaries of version 01. Searches use their blocks, and verification checks them. Their groups
+//! do not distinguish calls such as `CreateGrant` and `ListAliases`, so a forecast reads those pieces record by record.
 
 mod bloom;
 mod building;
@@ -31,14 +34,34 @@ use sha2::{Digest as _, Sha256};
 use std::io::{self, Read};
 use std::sync::Arc;
 
-/// Identifies a summary and its version.
-const TAG: [u8; 8] = *b"MASUMM01";
 const TAG_WITHOUT_VERSION: &[u8] = b"MASUMM";
 const HEADER_BYTES: usize = 48;
 /// A filter is shorter than the lines of its block.
 const FILTER_BYTES_MAX: u64 = BLOCK + RECORD_BYTES_MAX as u64;
 /// A decoder takes at most 2 to this power of bytes. The encoder needs less.
 const WINDOW_LOG_MAX: u32 = 22;
+
+/// The versions of summaries that readers use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Version {
+    First,
+    #[default]
+    Present,
+}
+
+impl Version {
+    /// Returns the first bytes of a summary.
+    const fn tag(self) -> [u8; 8] {
+        match self {
+            Self::First => *b"MASUMM01",
+            Self::Present => *b"MASUMM02",
+        }
+    }
+
+    fn of(tag: [u8; 8]) -> Option<Self> {
+        [Self::First, Self::Present].into_iter().find(|version| version.tag() == tag)
+    }
+}
 
 /// The earliest and the latest time of some records, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +102,7 @@ impl Times {
 /// The start of a summary's file.
 #[derive(Clone, Copy, Debug)]
 struct Header {
+    version: Version,
     piece_length: u64,
     times: Times,
     /// Offset of the calls in the file; zero if there are none.
@@ -88,7 +112,7 @@ struct Header {
 impl Header {
     fn to_bytes(self) -> Vec<u8> {
         let numbers = [self.piece_length, self.times.earliest, self.times.latest, self.calls_at];
-        let mut bytes = [TAG.as_slice(), numbers.map(u64::to_le_bytes).as_flattened()].concat();
+        let mut bytes = [self.version.tag().as_slice(), numbers.map(u64::to_le_bytes).as_flattened()].concat();
         let check = Sha256::digest(&bytes);
         bytes.extend(check.iter().take(8));
         bytes
@@ -98,10 +122,11 @@ impl Header {
     fn read(file: &dyn VolumeFile) -> io::Result<Option<Self>> {
         let mut bytes = [0; HEADER_BYTES];
         file.read_at(&mut bytes, 0)?;
-        let &[_, length, earliest, latest, calls_at, _] = bytes.as_chunks::<8>().0 else { return Ok(None) };
+        let &[tag, length, earliest, latest, calls_at, _] = bytes.as_chunks::<8>().0 else { return Ok(None) };
+        let Some(version) = Version::of(tag) else { return Ok(None) };
         let [piece_length, earliest, latest, calls_at] = [length, earliest, latest, calls_at].map(u64::from_le_bytes);
 
-        let header = Self { piece_length, times: Times { earliest, latest }, calls_at };
+        let header = Self { version, piece_length, times: Times { earliest, latest }, calls_at };
         Ok((header.to_bytes() == bytes).then_some(header))
     }
 }
@@ -109,8 +134,18 @@ impl Header {
 /// The summary that a piece has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stored {
-    Fingerprint([u8; 32]),
+    Fingerprint(Version, [u8; 32]),
     Damaged,
+}
+
+impl Stored {
+    /// Returns the version in which verification builds the summary again.
+    pub(crate) const fn version(self) -> Version {
+        match self {
+            Self::Fingerprint(version, _) => version,
+            Self::Damaged => Version::Present,
+        }
+    }
 }
 
 /// A summary that readers can use.
@@ -131,21 +166,27 @@ impl Summary {
         Ok(header.map(|header| Self { file: file.into(), header }))
     }
 
-    /// Returns what verification compares for a piece with this length; `None` if it has no summary of this version.
+    /// Returns what verification compares for a piece with this length; `None` if it has no summary of a known version.
     ///
     /// # Errors
     /// When its file cannot be read.
     pub(crate) fn stored(files: &LogFiles, piece: Piece, piece_length: u64) -> io::Result<Option<Stored>> {
         let Some(file) = files.open_summary(piece)? else { return Ok(None) };
-        let mut tag = [0; TAG.len()];
+        let mut tag = [0; 8];
         file.read_at(&mut tag, 0)?;
-        if tag != TAG && tag.starts_with(TAG_WITHOUT_VERSION) {
+        if Version::of(tag).is_none() && tag.starts_with(TAG_WITHOUT_VERSION) {
             return Ok(None);
         }
 
         let header = Header::read(&*file)?.filter(|header| header.piece_length == piece_length);
         let Some(header) = header else { return Ok(Some(Stored::Damaged)) };
-        Ok(Some(Self { file: file.into(), header }.fingerprint()?.map_or(Stored::Damaged, Stored::Fingerprint)))
+        let fingerprint = Self { file: file.into(), header }.fingerprint()?;
+        Ok(Some(fingerprint.map_or(Stored::Damaged, |fingerprint| Stored::Fingerprint(header.version, fingerprint))))
+    }
+
+    /// Returns whether the summary has the version that is written today.
+    pub(crate) fn is_present_version(&self) -> bool {
+        self.header.version == Version::Present
     }
 
     /// Returns the blocks that can have a record for the question; `None` if the summary is damaged.
@@ -179,7 +220,7 @@ impl Summary {
     /// # Errors
     /// When its file cannot be read.
     pub(crate) fn calls_within(&self, question: &Question) -> io::Result<Option<Calls>> {
-        if self.header.calls_at == 0 || !self.header.times.are_within(question) {
+        if self.header.calls_at == 0 || !self.is_present_version() || !self.header.times.are_within(question) {
             return Ok(None);
         }
         self.read_frame(self.header.calls_at, Calls::read)
@@ -187,7 +228,7 @@ impl Summary {
 
     /// Returns the fingerprint of everything that readers take from the summary; `None` if it is damaged.
     fn fingerprint(&self) -> io::Result<Option<[u8; 32]>> {
-        let Header { piece_length, times, calls_at } = self.header;
+        let Header { piece_length, times, calls_at, .. } = self.header;
         let mut fingerprint = Fingerprint::default();
 
         let bytes_max = (piece_length.div_ceil(BLOCK) + 1).saturating_mul(FILTER_BYTES_MAX);

@@ -3,29 +3,30 @@
 //! It reads each line once, with bounded memory. The chain alone does not reveal a log that was truncated, or rewritten
 //! from some record to its end. Checkpoints and known heads do.
 
-use crate::chain::SealedLine;
-use crate::event::RawEvent;
 use crate::log_files::content::Content;
-use crate::log_files::{Line, LineKind, Lines, LogFiles, Piece};
-use crate::summary::{Fingerprint, Stored, Summariser, Summary};
+use crate::log_files::{Lines, LogFiles, Piece};
 use crate::{Chain, Day, Head, LogName, RecordHash, SignedArchiveNote, SignedCheckpoint, Verifier};
-use archived::{Archived, Passed};
+use archived::Archived;
 use breaks::Losses;
 use claims::Claims;
 use kms_types::RegionName;
 use missing::Missing;
+use pieces::{Judged, Progress, Sealed};
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::mpsc::Receiver;
 
 mod archived;
 pub(crate) mod breaks;
 mod claims;
 mod finding;
 mod missing;
+mod pieces;
 
 pub use archived::UnreadDays;
 pub use breaks::{BreakReason, DeclaredBreak, Loss, ended_by};
 pub use finding::{Finding, Flaw};
+pub(crate) use pieces::Wanted;
 
 /// Most findings that are listed. Further ones are only counted.
 const FINDINGS_MAX: usize = 10_000;
@@ -55,7 +56,7 @@ pub struct Evidence<'a> {
     pub breaks: &'a [DeclaredBreak],
     /// The break that ended the log, if the files belong to a former log ([`ended_by`]).
     pub ended_by: Option<&'a DeclaredBreak>,
-    /// Notes of removed pieces. They replace the pieces whose files are missing.
+    /// Notes of removed pieces. The records must agree with them, and they replace the pieces whose files are missing.
     pub archived: &'a [SignedArchiveNote],
     /// Checks signatures.
     pub verifier: &'a dyn Verifier,
@@ -102,6 +103,12 @@ impl Report {
     pub const fn is_clean(&self) -> bool {
         self.findings_total == 0
     }
+
+    /// Adds a finding that is in no file.
+    pub(crate) fn add(&mut self, sequence: Option<u64>, flaw: Flaw) {
+        self.findings_total += 1;
+        self.findings.push(Finding { piece: None, line: None, sequence, flaw });
+    }
 }
 
 /// Verifies the files of a log, and their summaries.
@@ -109,8 +116,8 @@ impl Report {
 /// # Errors
 /// If a file cannot be read. Faults of the log are in the report.
 pub fn verify(files: &LogFiles, evidence: &Evidence<'_>) -> io::Result<Report> {
-    let mut verification = Verification::new(files.log(), evidence).checking_summaries();
-    verification.read(files, |_, _| ())?;
+    let mut verification = Verification::new(files.log(), evidence);
+    verification.read(files, Wanted { checks_summaries: true, needs_line: |_| false }, |_, _| ())?;
     Ok(verification.finish())
 }
 
@@ -129,13 +136,12 @@ pub(crate) struct Verification<'a> {
     claims: Claims<'a>,
     losses: Losses<'a>,
     archived: Archived<'a>,
-    checks_summaries: bool,
     missing: Missing,
     /// The next sequence number; `None` before the first record of files with an unknown position.
     next: Option<u64>,
     /// The hashes that the next record may contain as the previous one: the real hash of the record before it, and the
-    /// hash that is written in that record. They differ if it was edited.
-    links: [RecordHash; 2],
+    /// hash that is written in that record. They differ if it was edited. `None` if that record was not read.
+    links: Option<[RecordHash; 2]>,
     place: Place,
     report: Report,
 }
@@ -171,79 +177,65 @@ impl<'a> Verification<'a> {
             claims,
             losses,
             archived,
-            checks_summaries: false,
             missing: Missing::default(),
             next,
-            links: [hash; 2],
+            links: Some([hash; 2]),
             place,
             report,
         }
     }
 
-    /// Also compares the summary of each piece with its records.
-    const fn checking_summaries(mut self) -> Self {
-        self.checks_summaries = true;
-        self
-    }
-
-    /// Reads all files, and passes every unaltered record to `each`.
-    pub(crate) fn read(&mut self, files: &LogFiles, mut each: impl FnMut(&[u8], Head)) -> io::Result<()> {
-        for (day, found) in self.archived.compare_with(files) {
-            let flaw = Flaw::Incomplete { found, count: day.pieces.count };
-            self.find_at(Place { piece: day.first_piece(), line: 0 }, Some(day.first), flaw);
-        }
-        for &piece in files.pieces() {
-            self.pass_archived(Some(piece));
-            if self.archived.has_passed(piece) {
-                continue;
-            }
-
-            let read = files.open(piece).and_then(|content| self.read_with_summary(files, piece, content, &mut each));
-            match read {
-                Ok(()) => {}
-                // A running Region or mirror removes old pieces at any time, after it has written their note.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    if !self.archived.add_note_of(piece, &files.notes()?) {
-                        return Err(error);
-                    }
-                }
-                Err(error) => self.unreadable(piece, error)?,
-            }
-        }
-        self.pass_archived(None);
-        Ok(())
-    }
-
-    /// Reads one piece. If it has a summary that is to be checked, builds that again and compares.
-    fn read_with_summary(
+    /// Reads all files, and passes the unaltered records that are wanted to `each`.
+    pub(crate) fn read(
         &mut self,
         files: &LogFiles,
+        wanted: Wanted,
+        mut each: impl FnMut(&[u8], Head),
+    ) -> io::Result<()> {
+        for flaw in self.archived.compare_with(files) {
+            self.report(Finding { piece: None, line: None, sequence: None, flaw });
+        }
+
+        pieces::read_in_parallel(files, wanted, |piece, results| match self.take_piece(piece, results, &mut each) {
+            // A running Region or mirror removes old pieces at any time, after it has written their note.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                if self.archived.add_note_of(piece, &files.notes()?) { Ok(()) } else { Err(error) }
+            }
+            Err(error) => self.unreadable(piece, error),
+            Ok(()) => Ok(()),
+        })?;
+
+        self.pass_unread(self.archived.last_unread().saturating_add(1));
+        Ok(())
+    }
+
+    /// Takes the lines of one piece from its thread.
+    fn take_piece(
+        &mut self,
         piece: Piece,
-        content: Content,
+        results: Receiver<Progress>,
         each: &mut dyn FnMut(&[u8], Head),
     ) -> io::Result<()> {
-        let stored = if self.checks_summaries { Summary::stored(files, piece, content.length()?)? } else { None };
-        let mut rebuilt = stored.map(|_| Summariser::new(Fingerprint::default()));
-
+        self.place = Place { piece, line: 0 };
         let findings_before = self.report.findings_total;
-        let mut added = Ok(());
-        let _: ControlFlow<()> = self.read_piece(piece, content, &mut |line, head| {
-            each(line, head);
-            if let Some(rebuilt) = &mut rebuilt {
-                added = rebuilt.add(line);
+        for progress in results {
+            let lines = match progress {
+                Progress::Lines(lines) => lines,
+                Progress::Ended(has_right_summary) => {
+                    // The summary of altered records differs too, and that is no further finding.
+                    if !has_right_summary? && self.report.findings_total == findings_before {
+                        self.find_at(Place { piece, line: 0 }, None, Flaw::Summary);
+                    }
+                    return Ok(());
+                }
+            };
+            for (judged, bytes) in lines {
+                if let Some((head, bytes)) = self.line(judged).zip(bytes) {
+                    each(&bytes, head);
+                }
             }
-            if added.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        added?;
-
-        // The summary of altered records differs too, and that is no further finding.
-        if let Some((stored, rebuilt)) = stored.zip(rebuilt)
-            && self.report.findings_total == findings_before
-            && stored != Stored::Fingerprint(rebuilt.fingerprint()?)
-        {
-            self.find_at(Place { piece, line: 0 }, None, Flaw::Summary);
         }
-        Ok(())
+        Err(io::Error::other("the thread that reads a piece has ended early"))
     }
 
     /// Reads one piece, and passes its unaltered records to `each` until that returns `Break`.
@@ -256,8 +248,7 @@ impl<'a> Verification<'a> {
         self.place = Place { piece, line: 0 };
         let mut lines = Lines::new(content, piece.start);
         while let Some(line) = lines.next_line()? {
-            self.place.line += 1;
-            let head = self.line(&line);
+            let head = self.line(Judged::of(&self.chain, &line));
             if head.is_some_and(|head| each(line.bytes, head).is_break()) {
                 return Ok(ControlFlow::Break(()));
             }
@@ -278,57 +269,61 @@ impl<'a> Verification<'a> {
         Ok(())
     }
 
-    /// Processes the notes that begin with the next file or before it.
-    fn pass_archived(&mut self, file: Option<Piece>) {
-        for flaw in self.archived.take_flaws() {
-            self.report(Finding { piece: None, line: None, sequence: None, flaw });
-        }
-        while let Some(Passed { day, unread, overlaps }) = self.archived.next_up_to(file) {
+    /// Passes the records before `until` that only notes describe, because their pieces are not among the files.
+    fn pass_unread(&mut self, until: u64) {
+        let place = self.place;
+        while let Some(noted) = self.archived.next_unread(self.next, until) {
+            let day = noted.day;
+            let first = self.next.unwrap_or_default().max(day.first);
+            let last = day.last.sequence.min(until - 1);
             self.place = Place { piece: day.first_piece(), line: 0 };
-            if overlaps && self.next.is_some_and(|next| day.last.sequence < next) {
-                continue;
-            }
-            if day.findings > 0 {
-                self.find(Some(day.first), Flaw::Archived { findings: day.findings });
+            if first == day.first {
+                self.is_due(first, &day.previous);
+                if day.findings > 0 {
+                    self.find(Some(first), Flaw::Archived { findings: day.findings });
+                }
             }
 
-            if overlaps || self.is_due(day.first, &day.previous) {
-                self.advance(day.last.sequence, [day.last.hash; 2]);
+            // Operators delete the oldest files, and a copy lacks the newest. Nothing explains a hole between them.
+            if first > day.first && last < day.last.sequence && !noted.is_being_removed {
+                self.find(Some(first), Flaw::Missing { from: first, to: last });
+            } else {
+                noted.unread(first, last).add_to(&mut self.report.archived);
+            }
+
+            self.next = Some(last.saturating_add(1));
+            self.links = None;
+            if last == day.last.sequence {
+                self.links = Some([day.last.hash; 2]);
                 self.report.last = Some(day.last);
                 self.losses.about_archived(day.last);
                 self.compare(day.last);
             }
-            unread.add_to(&mut self.report.archived);
         }
+        self.place = place;
     }
 
-    /// Checks one line. Returns the record's position in the chain if it is unaltered and in order.
-    fn line(&mut self, line: &Line<'_>) -> Option<Head> {
-        let Some(sealed) = SealedLine::parse(line.bytes) else {
-            self.find(self.next, if line.kind == LineKind::Unfinished { Flaw::Unfinished } else { Flaw::NotARecord });
-            return None;
-        };
-        match line.kind {
-            LineKind::Whole => {}
-            LineKind::Unfinished => {
-                self.find(Some(sealed.sequence), Flaw::Unfinished);
-                return None;
-            }
-            LineKind::TooLong => {
-                self.find(self.next, Flaw::NotARecord);
-                return None;
-            }
+    /// Checks the next line. Returns the record's position in the chain if it is unaltered and in order.
+    fn line(&mut self, judged: Judged) -> Option<Head> {
+        self.place.line += 1;
+        match judged {
+            Judged::Genuine(sealed) => return self.genuine(&sealed),
+            Judged::Altered(sealed, hash, foreign) => self.altered(&sealed, hash, foreign),
+            Judged::Unfinished(sequence) => self.find(sequence.or(self.next), Flaw::Unfinished),
+            Judged::NotARecord => self.find(self.next, Flaw::NotARecord),
         }
-        let hash = self.chain.hash_of(&sealed);
-        if hash == sealed.hash { self.genuine(&sealed) } else { self.altered(line.bytes, &sealed, hash) }
+        None
     }
 
-    /// Processes a line with a wrong hash: an edited record, or one of another log.
-    fn altered(&mut self, bytes: &[u8], sealed: &SealedLine<'_>, hash: RecordHash) -> Option<Head> {
-        let in_place =
-            self.next.is_none() || self.links.contains(&sealed.previous) || Some(sealed.sequence) == self.next;
+    /// Processes a line with a wrong hash: an edited record, or one of the log of the `foreign` Region.
+    fn altered(&mut self, sealed: &Sealed, hash: RecordHash, foreign: Option<RegionName>) {
+        if self.place.line == 1 && foreign.is_none() {
+            self.pass_unread(sealed.sequence);
+        }
+        let is_linked = self.links.is_some_and(|links| links.contains(&sealed.previous));
+        let in_place = self.next.is_none() || is_linked || Some(sealed.sequence) == self.next;
         let sequence = if in_place { self.next.unwrap_or(sealed.sequence) } else { sealed.sequence };
-        let flaw = self.foreign(bytes, sealed).map_or(Flaw::Edited, |region| Flaw::Foreign { region });
+        let flaw = foreign.map_or(Flaw::Edited, |region| Flaw::Foreign { region });
         let stands_for_a_record = in_place && flaw == Flaw::Edited;
         self.find(Some(sequence), flaw);
         if stands_for_a_record {
@@ -336,21 +331,14 @@ impl<'a> Verification<'a> {
             // one.
             self.advance(sequence, [hash, sealed.hash]);
         }
-        None
-    }
-
-    /// Returns the Region whose record this is, if it is an unaltered one of another Region.
-    fn foreign(&self, bytes: &[u8], sealed: &SealedLine<'_>) -> Option<RegionName> {
-        let region = RegionName::parse(&RawEvent::parse(bytes)?.region).ok()?;
-        let log = LogName::new(self.report.log.cluster().clone(), region.clone());
-        (log != self.report.log && Chain::new(log).hash_of(sealed) == sealed.hash).then_some(region)
     }
 
     /// Processes an unaltered record. Reports it if it is not at its position.
-    fn genuine(&mut self, sealed: &SealedLine<'_>) -> Option<Head> {
+    fn genuine(&mut self, sealed: &Sealed) -> Option<Head> {
         let sequence = sealed.sequence;
+        // A note describes whole pieces, never for records within one.
         if self.place.line == 1 {
-            self.archived.saw_start(self.place.piece, sequence, sealed.previous);
+            self.pass_unread(sequence);
         }
         if sealed.day != self.place.piece.day {
             self.find(Some(sequence), Flaw::OtherDay { day: sealed.day });
@@ -358,6 +346,7 @@ impl<'a> Verification<'a> {
         if !self.is_due(sequence, &sealed.previous) {
             return None;
         }
+
         self.advance(sequence, [sealed.hash; 2]);
         let head = Head { sequence, hash: sealed.hash };
         self.report.records += 1;
@@ -378,7 +367,7 @@ impl<'a> Verification<'a> {
         }
         if sequence > next {
             self.miss(next, sequence - 1);
-        } else if !self.links.contains(previous) {
+        } else if self.links.is_some_and(|links| !links.contains(previous)) {
             self.find(Some(sequence), Flaw::Unlinked);
         }
         true
@@ -392,11 +381,14 @@ impl<'a> Verification<'a> {
                 Err((sequence, flaw)) => self.find(Some(sequence), flaw),
             }
         }
+        if let Some(signed) = self.archived.contradicts(head) {
+            self.find(Some(head.sequence), Flaw::NotAsNoted { signed });
+        }
     }
 
     fn advance(&mut self, sequence: u64, links: [RecordHash; 2]) {
         self.next = Some(sequence.saturating_add(1));
-        self.links = links;
+        self.links = Some(links);
     }
 
     /// Stores a range of missing records. They may appear later in the files.
@@ -435,7 +427,11 @@ impl<'a> Verification<'a> {
         for (sequence, flaw) in not_lost.into_iter().chain(flaws) {
             self.report(Finding { piece: None, line: None, sequence: Some(sequence), flaw });
         }
-        if let Some(to) = known {
+        // A loss does not excuse records that were archived.
+        if let Some(to) = self.archived.last_noted().filter(|to| *to >= end) {
+            let flaw = Flaw::CutOff { from: end, to: known.map_or(to, |known| known.max(to)) };
+            self.report(Finding { piece: None, line: None, sequence: Some(end), flaw });
+        } else if let Some(to) = known {
             if let Some(loss) = self.losses.of_the_end(end, to) {
                 self.report.losses.push(loss);
             } else {

@@ -1,7 +1,8 @@
-//! The interface to the file system: one directory of files.
+//! The interface to the file system: a directory of files, and the folders below it.
 
 use std::fmt;
 use std::io;
+use std::sync::Arc;
 
 mod disk;
 mod memory;
@@ -54,6 +55,23 @@ pub trait Volume: Send + Sync + fmt::Debug {
     /// # Errors
     /// Any error of the system.
     fn sync_names(&self) -> io::Result<()>;
+
+    /// Returns how many pieces one reader may read at the same time.
+    fn parallel_reads(&self) -> usize {
+        usize::MAX
+    }
+}
+
+/// A directory that has folders, such as an archive.
+pub trait Tree: Volume {
+    /// Returns a folder in this directory, whether it exists or not.
+    fn folder(&self, name: &str) -> Arc<dyn Tree>;
+
+    /// Creates a folder that survives a power cut, unless it exists.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotFound`] if this directory does not exist, and any other error of the system.
+    fn create_folder(&self, name: &str) -> io::Result<Arc<dyn Tree>>;
 }
 
 /// An open file.

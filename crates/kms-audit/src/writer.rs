@@ -15,6 +15,7 @@ mod reserve;
 mod shared;
 mod taken;
 mod trouble;
+mod turns;
 
 pub use error::{AuditError, Damage, OpenError};
 pub use options::{Unrecordable, WriterOptions, WriterPorts};
@@ -22,7 +23,6 @@ pub use removal::{Archive, BeforeRemoval};
 pub use shared::{LogState, WriterStatus};
 pub use taken::TakenFiles;
 
-use crate::archive::Remover;
 use crate::{Head, LogName, Record, Retention};
 use closed_pieces::ClosedPieces;
 use engine::Engine;
@@ -35,6 +35,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
+use turns::Turns;
 
 /// Most records that wait for the disk. Further requests are refused, because the disk is too slow for them.
 const QUEUE_RECORDS_MAX: usize = 4096;
@@ -103,8 +104,7 @@ pub struct AuditLog {
     deadline: Duration,
     compresses: bool,
     retention: Retention,
-    /// Locked while pieces are archived or expire.
-    remover: Mutex<Remover>,
+    turns: Turns,
     before_removal: OnceLock<BeforeRemoval>,
 }
 
@@ -145,7 +145,7 @@ impl AuditLog {
             deadline: options.deadline,
             compresses: options.compress_closed_days,
             retention: options.retention,
-            remover: Mutex::default(),
+            turns: Turns::default(),
             before_removal: OnceLock::new(),
         };
 

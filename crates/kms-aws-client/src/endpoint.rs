@@ -31,6 +31,8 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 pub(crate) enum Call<'a> {
     /// An operation with its request.
     Kms(&'a str, &'a Value),
+    /// `CreateGrant` with the ID that the grant gets, and its request.
+    CopyGrant(&'a str, &'a Value),
     /// An encoded form.
     Sts(&'a str),
 }
@@ -151,6 +153,11 @@ impl Endpoint {
                 .header("content-type", "application/x-amz-json-1.1")
                 .header("x-amz-target", format!("TrentService.{operation}"))
                 .body(Bytes::from(body.to_string()))?,
+            Call::CopyGrant(grant_id, body) => request
+                .header("content-type", "application/x-amz-json-1.1")
+                .header("x-amz-target", "TrentService.CreateGrant")
+                .header("x-meridian-grant-id", grant_id)
+                .body(Bytes::from(body.to_string()))?,
             Call::Sts(form) => request
                 .header("content-type", "application/x-www-form-urlencoded")
                 .header("accept", "application/json")
@@ -164,6 +171,10 @@ impl Endpoint {
             let (service, headers) = match (call, session_token) {
                 (Call::Kms(..), None) => ("kms", "content-type;host;x-amz-date;x-amz-target"),
                 (Call::Kms(..), Some(_)) => ("kms", "content-type;host;x-amz-date;x-amz-security-token;x-amz-target"),
+                (Call::CopyGrant(..), None) => ("kms", "content-type;host;x-amz-date;x-amz-target;x-meridian-grant-id"),
+                (Call::CopyGrant(..), Some(_)) => {
+                    ("kms", "content-type;host;x-amz-date;x-amz-security-token;x-amz-target;x-meridian-grant-id")
+                }
                 (Call::Sts(_), None) => ("sts", "content-type;host;x-amz-date"),
                 (Call::Sts(_), Some(_)) => ("sts", "content-type;host;x-amz-date;x-amz-security-token"),
             };

@@ -43,7 +43,7 @@ impl Process {
 
     async fn output(&self) -> std::io::Result<Issued> {
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", &self.0]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        command.args(["-c", &shell_command(&self.0)]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = command.kill_on_drop(true).spawn()?;
 
         let mut output = Zeroizing::new(Vec::new());
@@ -62,6 +62,53 @@ impl Process {
             Ok(_) | Err(_) => {
                 Err(std::io::Error::other("its output is not JSON with Version 1, AccessKeyId and SecretAccessKey"))
             }
+        }
+    }
+}
+
+/// Joins the lines of a value as boto3 does, and drops the comments that other SDKs allow. Quoted text stays as it is.
+fn shell_command(value: &str) -> Zeroizing<String> {
+    let mut command = Zeroizing::new(String::with_capacity(value.len()));
+    let mut quote = None;
+    let mut follows_space = false;
+
+    let mut characters = value.chars();
+    while let Some(character) = characters.next() {
+        match (quote, character) {
+            (None | Some('"'), '\\') => command.extend(std::iter::once('\\').chain(characters.next())),
+            (None, '#' | ';') if follows_space => {
+                let _end_of_comment = characters.find(|next| *next == '\n');
+                continue;
+            }
+            (None, '\n') => command.push(' '),
+            (None, '"' | '\'') => {
+                quote = Some(character);
+                command.push(character);
+            }
+            _ => {
+                quote.take_if(|opening| *opening == character);
+                command.push(character);
+            }
+        }
+        follows_space = character.is_ascii_whitespace();
+    }
+    command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_joined_and_only_unquoted_comments_are_dropped() {
+        for (value, expected) in [
+            ("cat\nfile", "cat file"),
+            ("cat ; it's a note\nfile # another", "cat file "),
+            ("sh -c 'a ; b\nc # d' e#f", "sh -c 'a ; b\nc # d' e#f"),
+            (r#"sh -c "a \" ; 'b" \; c"#, r#"sh -c "a \" ; 'b" \; c"#),
+            (r"echo 'a\' ; note", r"echo 'a\' "),
+        ] {
+            assert_eq!(*shell_command(value), expected);
         }
     }
 }

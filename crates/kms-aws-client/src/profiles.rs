@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use zeroize::Zeroizing;
 
+/// The key whose value is kept whole, because its quotes decide where a comment begins.
+const COMMAND: &str = "credential_process";
+
 /// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
@@ -30,9 +33,22 @@ impl Profile {
     }
 
     fn set(&mut self, key: &str, value: &str) {
+        let key = key.trim().to_ascii_lowercase();
         let comment = [" #", " ;", "\t#", "\t;"].into_iter().filter_map(|mark| value.find(mark)).min();
-        let value = comment.and_then(|start| value.get(..start)).unwrap_or(value);
-        self.values.insert(key.trim().to_ascii_lowercase(), Zeroizing::new(value.trim().to_owned()));
+        let value = match comment {
+            Some(start) if key != COMMAND => value.get(..start).unwrap_or(value),
+            Some(_) | None => value,
+        };
+        self.values.insert(key, Zeroizing::new(value.trim().to_owned()));
+    }
+
+    /// Adds a line that is indented below the key `parent`: the rest of a command, or a nested key.
+    fn add_below(&mut self, parent: &str, line: &str) {
+        if parent.eq_ignore_ascii_case(COMMAND) {
+            self.values.entry(COMMAND.to_owned()).or_default().extend(["\n", line]);
+        } else if let Some((key, value)) = line.split_once('=') {
+            self.set(&format!("{parent}.{key}"), value);
+        }
     }
 }
 
@@ -74,8 +90,8 @@ pub fn parse(text: &str, kind: FileKind) -> Result<Vec<Profile>, usize> {
 
         // A deeper line belongs to the key above it, such as `kms =`.
         if let Some((_, parent)) = above.as_ref().filter(|(indentation, _)| indented > *indentation) {
-            if let Some((place, (key, value))) = current.zip(line.split_once('=')) {
-                profiles[place].set(&format!("{parent}.{key}"), value);
+            if let Some(place) = current {
+                profiles[place].add_below(parent, line);
             }
             continue;
         }
@@ -128,6 +144,14 @@ mod tests {
         assert_eq!((profiles[1].get("secret"), profiles[0].get("empty")), (Some("e=#f"), None));
         assert_eq!(parse("[two]\nregion = a", FileKind::Credentials).unwrap()[0].name, "two");
         assert_eq!(parse("[a]\n\nsecret", FileKind::Credentials).err(), Some(3));
+    }
+
+    #[test]
+    fn a_command_keeps_its_further_lines_and_what_looks_like_a_comment() {
+        let text = "[a]\r\ncredential_process = sh -c 'a ; b'\r\n  --role=c\r\n  d\r\nregion = e\r\n";
+        let profiles = parse(text, FileKind::Credentials).unwrap();
+        assert_eq!(profiles[0].get(COMMAND), Some("sh -c 'a ; b'\n--role=c\nd"));
+        assert_eq!(profiles[0].get("region"), Some("e"));
     }
 
     proptest! {

@@ -22,7 +22,13 @@ const CREDENTIAL_CODES: [&str; 4] = ["Signature", "UnrecognizedClient", "Expired
 
 /// Signs and sends requests to the endpoints of several Regions.
 #[derive(Debug)]
-pub struct RegionApis(BTreeMap<RegionName, Pool>);
+pub struct RegionApis {
+    pools: BTreeMap<RegionName, Pool>,
+    /// The Regions whose endpoints did not answer.
+    failures: BTreeMap<RegionName, ClientError>,
+    /// The account of the credentials, once a Region has reported it.
+    account: Mutex<Option<String>>,
+}
 
 #[derive(Debug)]
 struct Pool {
@@ -34,7 +40,7 @@ impl RegionApis {
     /// Finds the endpoints of these Regions. `agent` is the user agent in their audit records.
     ///
     /// # Errors
-    /// Fails when an endpoint is no valid URL, or does not answer.
+    /// Fails when an endpoint is no valid URL, or none answers. Calls to a Region that has not answered fail at once.
     pub async fn connect(
         operator: &Client,
         settings: &ApiSettings,
@@ -44,18 +50,32 @@ impl RegionApis {
         settings.endpoints.keys().try_for_each(|region| operator.known(region).map(drop))?;
         let tls = trusting(&settings.authorities)?;
 
-        let mut pools = BTreeMap::new();
+        let mut apis = Self { pools: BTreeMap::new(), failures: BTreeMap::new(), account: Mutex::default() };
         for region in regions {
             let mut endpoint = Endpoint::new(region, url_of(operator, settings, region).await?, &tls, agent)?;
-            endpoint.caller().probe().await.map_err(|reason| {
-                unavailable(format!(
-                    "{reason}; --endpoint {region}=URL names another address, and AWS_CA_BUNDLE further authorities"
-                ))
-            })?;
+            let probed = endpoint.caller().probe().await;
+            if let Err(reason) = probed {
+                let hint =
+                    format!("--endpoint {region}=URL names another address, and AWS_CA_BUNDLE further authorities");
+                apis.failures.insert(region.clone(), unavailable(format!("{reason}; {hint}")));
+                continue;
+            }
             endpoint.credentials.clone_from(&settings.credentials);
-            pools.insert(region.clone(), Pool { endpoint, idle: Mutex::default() });
+            apis.pools.insert(region.clone(), Pool { endpoint, idle: Mutex::default() });
         }
-        Ok(Self(pools))
+
+        if apis.pools.is_empty() {
+            apis.require_all()?;
+        }
+        Ok(apis)
+    }
+
+    /// Checks that every endpoint has answered.
+    ///
+    /// # Errors
+    /// Returns the error of the first one that has not.
+    pub fn require_all(&self) -> kms_client::Result<()> {
+        self.failures.values().next().map_or(Ok(()), |error| Err(error.clone()))
     }
 
     /// Replaces the credentials by a session of a role. The first Region issues it for all.
@@ -63,7 +83,7 @@ impl RegionApis {
     /// # Errors
     /// Fails when that Region refuses these parameters of `AssumeRole`, or does not answer.
     pub async fn assume_role(&mut self, parameters: &BTreeMap<&str, String>) -> kms_client::Result<()> {
-        let Some((region, Pool { endpoint, .. })) = self.0.first_key_value() else { return Ok(()) };
+        let Some((region, Pool { endpoint, .. })) = self.pools.first_key_value() else { return Ok(()) };
         let form = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
             .extend_pairs(parameters)
@@ -79,32 +99,65 @@ impl RegionApis {
         };
 
         let session = Credentials { access_key, secret_key: secret.into(), session_token: Some(token.into()) };
-        for pool in self.0.values_mut() {
+        for pool in self.pools.values_mut() {
             pool.endpoint.credentials = Some(session.clone());
         }
         Ok(())
     }
+
+    fn pool(&self, region: &RegionName) -> kms_client::Result<&Pool> {
+        if let Some(error) = self.failures.get(region) {
+            return Err(error.clone());
+        }
+        self.pools.get(region).ok_or_else(|| unavailable(format!("{region} has no endpoint")))
+    }
 }
 
-impl KmsApi for RegionApis {
-    async fn call(&self, region: &RegionName, operation: &str, request: &Value) -> kms_client::Result<()> {
-        let Pool { endpoint, idle } =
-            self.0.get(region).ok_or_else(|| unavailable(format!("{region} has no endpoint")))?;
+impl Pool {
+    /// Makes a call, and repeats it while it is throttled.
+    async fn exchange(&self, call: Call<'_>) -> kms_client::Result<(StatusCode, Value)> {
+        let Self { endpoint, idle } = self;
         let mut caller = Caller { endpoint, connection: idle.lock().pop() };
 
         let mut pauses = THROTTLING_PAUSES_MS.into_iter();
-        let (status, answer) = loop {
-            let (status, answer) = caller
-                .exchange(Call::Kms(operation, request), endpoint.credentials.as_ref())
-                .await
-                .map_err(unavailable)?;
+        let answered = loop {
+            let (status, answer) = caller.exchange(call, endpoint.credentials.as_ref()).await.map_err(unavailable)?;
+            let is_throttled = answer["__type"] == THROTTLED || answer["Error"]["Code"] == "Throttling";
             match pauses.next() {
-                Some(pause) if answer["__type"] == THROTTLED => tokio::time::sleep(Duration::from_millis(pause)).await,
+                Some(pause) if is_throttled => tokio::time::sleep(Duration::from_millis(pause)).await,
                 Some(_) | None => break (status, answer),
             }
         };
         idle.lock().extend(caller.connection);
+        Ok(answered)
+    }
+}
 
+impl KmsApi for RegionApis {
+    async fn account(&self, region: &RegionName) -> kms_client::Result<String> {
+        let known = self.account.lock().clone();
+        if let Some(account) = known {
+            return Ok(account);
+        }
+
+        let call = Call::Sts("Action=GetCallerIdentity&Version=2011-06-15");
+        let (status, answer) = self.pool(region)?.exchange(call).await?;
+        let Some(account) = answer["GetCallerIdentityResponse"]["GetCallerIdentityResult"]["Account"].as_str() else {
+            return Err(error_of(&format!("GetCallerIdentity in {region}"), status, &answer["Error"]));
+        };
+        *self.account.lock() = Some(account.to_owned());
+        Ok(account.to_owned())
+    }
+
+    async fn call(
+        &self,
+        region: &RegionName,
+        operation: &str,
+        request: &Value,
+        grant_id: Option<&str>,
+    ) -> kms_client::Result<()> {
+        let call = grant_id.map_or(Call::Kms(operation, request), |grant_id| Call::CopyGrant(grant_id, request));
+        let (status, answer) = self.pool(region)?.exchange(call).await?;
         if status.is_success() { Ok(()) } else { Err(error_of(&format!("{operation} in {region}"), status, &answer)) }
     }
 }

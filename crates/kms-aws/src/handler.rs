@@ -13,6 +13,7 @@ pub use protocol::{ApiOperation, Protocol, RequestKind};
 use crate::cloudtrail::{CloudTrailOperation, EventHistory};
 use crate::cloudwatch::{CloudWatchFault, CloudWatchOperation, CloudWatchProtocol, KeyFigures, Region};
 use crate::iam::{IamFault, IamOperation};
+use crate::operations::create_grant;
 use crate::sigv4::{SignatureFault, Verifier};
 use crate::sts::{Form, StsFault, StsOperation, WebIdentityRequest};
 use crate::{Fault, Principals, WireError, operations, tagging};
@@ -289,7 +290,12 @@ impl Api {
         };
         request.outcome.operation = Some(ApiOperation::Kms(operation));
         request.record.parameters = claims::defaults(operation);
-        let answer = operations::run(operation, &self.service, caller, body, &mut request.record.parameters).await?;
+        let noted = &mut request.record.parameters;
+        let grant_id = if operation == KmsOperation::CreateGrant { create_grant::chosen_id(parts)? } else { None };
+        let answer = match grant_id {
+            Some(id) => Box::pin(create_grant::run_with_id(id, &self.service, caller, &body, noted)).await?,
+            None => operations::run(operation, &self.service, caller, body, noted).await?,
+        };
         claims::note_answer(&mut request.record, operation, &answer);
         Ok(answer)
     }

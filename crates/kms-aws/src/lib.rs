@@ -29,7 +29,7 @@ pub use cloudwatch::{
     CloudWatchFault, CloudWatchOperation, CloudWatchProtocol, FiguresFault, KeyFigures, KnownMetrics,
 };
 pub use error::{ErrorRow, Fault, MessageMember, WireError};
-pub use handler::agent::{FAILOVER_CHECK, FAILOVER_FROM, KEY_REGIONS};
+pub use handler::agent::{CANNOT_SIGN, FAILOVER_CHECK, FAILOVER_FROM, KEY_REGIONS};
 pub use handler::{
     Api, ApiOperation, BODY_BYTES_MAX, BodyUse, Content, Outcome, Protocol, RequestIds, RequestKind, refusal,
 };

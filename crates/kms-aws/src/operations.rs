@@ -12,7 +12,7 @@ mod cancel_key_deletion;
 mod connect_custom_key_store;
 mod create_alias;
 mod create_custom_key_store;
-mod create_grant;
+pub(crate) mod create_grant;
 mod create_key;
 mod decapsulate;
 mod decrypt;

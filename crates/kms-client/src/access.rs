@@ -4,6 +4,7 @@ use crate::{Client, ClientError, Result, paging};
 use futures::TryStreamExt as _;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
+use std::collections::BTreeMap;
 
 /// Asks a Region how it would decide a request. The Region performs and records nothing. A name that no user has may be
 /// that of a role.
@@ -130,6 +131,16 @@ pub async fn operators(client: &Client, region: &RegionName) -> Result<pb::ListO
 pub async fn users(client: &Client, region: &RegionName, after: Option<pb::UserName>) -> Result<pb::ListUsersResponse> {
     let request = pb::ListUsersRequest { paged: true, after, ..Default::default() };
     client.ask(region, client.identity(region)?.list_users(request)).await
+}
+
+/// Returns the present ARN of each user of the directory, by its unique ID.
+pub(crate) async fn user_arns(client: &Client, region: &RegionName) -> Result<BTreeMap<String, String>> {
+    let pages = paging::pages(|after| async move {
+        let page = users(client, region, after).await?;
+        let (users, next) = paging::after_last(page.users, page.truncated, |user| user.user.clone());
+        Ok((Vec::from_iter(users.into_iter().map(|user| (user.unique_id, user.arn))), next))
+    });
+    Ok(pages.try_concat().await?.into_iter().collect())
 }
 
 /// Returns one page of the roles of the directory.

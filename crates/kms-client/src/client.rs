@@ -1,15 +1,16 @@
 //! The connections to the Regions of a cluster, and calls with a deadline.
 
+mod connections;
 mod discovery;
 mod services;
 mod statuses;
 
 use crate::{ClientError, Cluster, ErrorKind, Event, Result};
+use connections::Connections;
 use futures::future::{Either, select};
-use kms_tls::{ClientTls, Credentials, PeerIdentity, patient_channel};
+use kms_tls::PeerIdentity;
 use kms_types::{ClusterId, OperatorName, RegionName, Rights, with_causes};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,27 +45,24 @@ pub struct Client {
 
 struct Shared {
     cluster: Cluster,
-    tls: Arc<ClientTls>,
     holder: Option<(OperatorName, Rights)>,
-    /// Each connection is made on its first use, and belongs to the tokio runtime of that call.
-    channels: Mutex<BTreeMap<Endpoint, Channel>>,
+    connections: Mutex<Connections>,
 }
 
 impl Client {
-    /// Prepares connections; none is made yet.
+    /// Prepares connections; none is made yet. When the certificates' files change, later calls use the new ones.
     ///
     /// # Errors
     /// Fails when the operator's certificate cannot be used.
     pub fn new(cluster: Cluster) -> Result<Self> {
         let wrong = |error: kms_tls::TlsError| ClientError::new(ErrorKind::Configuration, with_causes(&error));
-        let credentials = Credentials::load(&cluster.tls).map_err(wrong)?;
-        let tls = credentials.client_config().map_err(wrong)?;
+        let (connections, credentials) = Connections::load(&cluster.tls).map_err(wrong)?;
         let holder = match PeerIdentity::from_chain(Some(&credentials.chain), &cluster.cluster_id) {
             Ok(PeerIdentity::Operator(name, rights)) => Some((name, rights)),
             Ok(PeerIdentity::Region(_) | PeerIdentity::Principal(_)) | Err(_) => None,
         };
         let endpoints = cluster.endpoints.as_slice().into();
-        let shared = Shared { cluster, tls: Arc::new(ClientTls::new(tls)), holder, channels: Mutex::default() };
+        let shared = Shared { cluster, holder, connections: Mutex::new(connections) };
         Ok(Self { shared: Arc::new(shared), endpoints, deadline: None, progress: Arc::new(drop) })
     }
 
@@ -109,6 +107,14 @@ impl Client {
     /// Returns the name and the rights in the client's certificate; `None` if it is not that of an operator.
     pub fn holder(&self) -> Option<&(OperatorName, Rights)> {
         self.shared.holder.as_ref()
+    }
+
+    /// Counts the changes of the certificates' files. A stream keeps its connection, so its reader must open it again
+    /// after a change. Until then the Region sees a former certificate in use.
+    pub fn certificate_changes(&self) -> u64 {
+        let mut connections = self.shared.connections.lock();
+        connections.follow_files(&self.shared.cluster.tls);
+        connections.reloads
     }
 
     /// Returns the cluster with the Regions that this client asks.
@@ -208,14 +214,7 @@ impl Client {
     fn channel(&self, region: &RegionName) -> Result<Channel> {
         let address =
             self.address_of(region).ok_or_else(|| ClientError::failed(format!("there is no Region {region}")))?;
-        let (endpoint, mut channels) = ((region.clone(), address.to_owned()), self.shared.channels.lock());
-        if let Some(channel) = channels.get(&endpoint) {
-            return Ok(channel.clone());
-        }
-        let channel =
-            patient_channel(address, region, self.cluster_id(), &self.shared.tls).map_err(ClientError::caused_by)?;
-        channels.insert(endpoint, channel.clone());
-        Ok(channel)
+        self.shared.connections.lock().channel((region.clone(), address.to_owned()), &self.shared.cluster)
     }
 }
 

@@ -107,6 +107,13 @@ impl ClientError {
     }
 }
 
+impl From<std::io::Error> for ClientError {
+    /// Keeps the error of a Region that was read like a file.
+    fn from(error: std::io::Error) -> Self {
+        error.downcast().unwrap_or_else(Self::caused_by)
+    }
+}
+
 /// Returns whether tonic reports an answer that has ended early. It gives no source for that.
 fn is_cut_off(status: &Status) -> bool {
     ["Unexpected EOF", "missing grpc-status", "h2 protocol error"].iter().any(|text| status.message().contains(text))

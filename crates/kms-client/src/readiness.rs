@@ -1,27 +1,35 @@
 //! Forecasts which uses of keys would stop with a Region. Its recorded calls are replayed in the other Regions, which decide
 //! with the code that serves requests. Nothing is sampled, and nothing changes.
 
+mod aliases;
+mod callers;
 mod expected;
 mod forecast;
+mod foreign_sessions;
 mod judgement;
 mod logs;
+mod prospect;
+mod repairs;
 mod replay;
+mod session_policies;
 mod sessions;
 mod tally;
 mod trust;
 
+pub use aliases::KeyAliases;
 pub use expected::Expected;
-pub use forecast::{Forecast, Opening, Period, RegionVerdict, UseForecast, Verdict};
+pub use forecast::{Forecast, Period, RegionVerdict, Remark, UseForecast, Verdict};
+pub use repairs::add_commands;
 pub use tally::key_names;
 
 use crate::{Client, ClientError, ErrorKind, Result, Role, keys};
 use futures::FutureExt as _;
 use futures::future::join_all;
-use kms_audit::{CallOutcome, ReadLine};
+use kms_audit::{CallOutcome, CallerName, ReadLine, RecordedCall};
 use kms_types::RegionName;
 use logs::Logs;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -32,6 +40,8 @@ pub const USUAL_PERIOD: Duration = Duration::from_secs(24 * 3600);
 pub const DRILL_AGENT: &str = "meridian-drill/";
 /// Longest search for the callers in the other Regions' logs. No verdict depends on it.
 const SIGHTINGS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest time for the plans behind the printed commands. No verdict depends on them.
+const REPAIRS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What to forecast.
 #[derive(Clone, Debug, Default)]
@@ -58,26 +68,36 @@ pub async fn forecast(client: &Client, question: &Question) -> Result<Forecast> 
     let survey = Survey::take(client, question).await?;
     let mut forecast = survey.forecast(question.since).boxed().await;
     survey.add_sightings(&mut forecast).boxed().await;
+    aliases::add_listed(&survey.logs, &mut forecast).boxed().await;
+    add_commands(client, &mut forecast, REPAIRS_TIMEOUT).boxed().await;
     Ok(forecast)
 }
 
-/// Makes the forecast for the longest part of the period that can be read within `limit`.
+/// Makes the forecast for the longest part of the period that can be read within `limit`. The period of a silent Region ends
+/// with its last record. The repairs are sentences, until [`add_commands`] has checked them.
 ///
 /// # Errors
-/// As [`forecast()`], and if not even the last seconds can be read in time.
+/// As [`forecast()`], and if the part that can be read in time has no use.
 pub async fn forecast_within(client: &Client, question: &Question, limit: Duration) -> Result<Forecast> {
     let client = &client.with_progress(drop);
     let deadline = Instant::now() + limit;
     let late = || ClientError::unavailable(format!("the calls could not be read within {limit:?}"));
-    let survey = timeout_at(deadline, Survey::take(client, question)).await.map_err(|_elapsed| late())??;
+    let mut survey = timeout_at(deadline, Survey::take(client, question)).await.map_err(|_elapsed| late())??;
+    timeout_at(deadline, survey.find_last_records()).await.map_err(|_elapsed| late())?;
 
     let shorter = [10, 600].map(Duration::from_secs).into_iter().filter(|period| *period < question.since);
     let mut longest = None;
     for period in shorter.chain([question.since]) {
         let Ok(forecast) = timeout_at(deadline, survey.forecast(period).boxed()).await else { break };
-        longest = Some(forecast);
+        // A short period without uses says nothing about the longer one.
+        if period == question.since || !forecast.uses.is_empty() {
+            longest = Some(forecast);
+        }
     }
-    longest.ok_or_else(late)
+
+    let mut forecast = longest.ok_or_else(late)?;
+    drop(timeout_at(deadline, aliases::add_listed(&survey.logs, &mut forecast).boxed()).await);
+    Ok(forecast)
 }
 
 /// A question, with the state of the cluster at its start.
@@ -87,6 +107,8 @@ struct Survey<'a> {
     /// The names that [`Question::key`] has in records: its alias and its ID.
     key_names: Vec<String>,
     now_ms: u64,
+    /// The Regions whose period does not end now, with its end.
+    last_records_ms: BTreeMap<RegionName, u64>,
 }
 
 impl<'a> Survey<'a> {
@@ -98,8 +120,7 @@ impl<'a> Survey<'a> {
             ));
         }
 
-        let mut logs =
-            Logs { client, regions: Vec::new(), silent: BTreeSet::new(), mirror: question.mirror.as_deref() };
+        let mut logs = Logs::new(client, question.mirror.as_deref());
         for (region, status) in client.statuses_once_started(&[]).await? {
             match status {
                 Ok(status) if status.role == Role::Witness => continue,
@@ -109,34 +130,57 @@ impl<'a> Survey<'a> {
             logs.regions.push(region);
         }
 
-        let mut key_names = Vec::new();
-        if let Some(key) = &question.key {
-            key_names.push(key.rsplit(':').next().unwrap_or(key).trim_start_matches("key/").to_owned());
-            let mut answering: Vec<_> = logs.regions.iter().filter(|region| !logs.silent.contains(*region)).collect();
-            if let Some(lost) = question.without.as_ref().filter(|lost| answering.contains(lost)) {
-                answering = vec![lost];
-            }
-            let described = join_all(answering.into_iter().map(|region| keys::describe_in(client, region, key))).await;
-            key_names.extend(described.into_iter().flatten().map(|described| described.key.key_id));
-        }
+        logs.find_users().await?;
+        let key_names = match &question.key {
+            Some(key) => names_of_key(&logs, key, question.without.as_ref()).await?,
+            None => Vec::new(),
+        };
 
         let now_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
-        Ok(Self { question, logs, key_names, now_ms })
+        Ok(Self { question, logs, key_names, now_ms, last_records_ms: BTreeMap::new() })
+    }
+
+    /// Returns the Regions whose loss is asked about.
+    fn lost(&self) -> impl Iterator<Item = &RegionName> {
+        let Question { without, to, .. } = self.question;
+        let asked = self.logs.regions.iter().filter(|region| without.as_ref().is_none_or(|lost| lost == *region));
+        asked.filter(|region| !to.iter().eq([*region]))
+    }
+
+    /// Returns whether the question includes a call's key and caller.
+    fn asks_about(&self, call: &RecordedCall) -> bool {
+        let Some(keys) = call.keys() else { return false };
+        let mut names = keys.iter().map(|key| key.arn.key_id.to_string()).chain(key_names(&keys));
+        let is_caller =
+            |name: &String| [call.principal(), call.caller().0].into_iter().any(|arn| CallerName(name).means(arn));
+
+        (self.key_names.is_empty() || names.any(|name| self.key_names.contains(&name)))
+            && self.question.principal.as_ref().is_none_or(is_caller)
+    }
+
+    /// Lets the period of each silent Region end with its last record in the mirror.
+    async fn find_last_records(&mut self) {
+        for region in &self.logs.silent {
+            if let Some(last_ms) = self.logs.last_record_ms(region).await {
+                self.last_records_ms.insert(region.clone(), last_ms.min(self.now_ms));
+            }
+        }
     }
 
     async fn forecast(&self, since: Duration) -> Forecast {
-        let Question { without, to, .. } = self.question;
+        let to = &self.question.to;
         let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX).min(self.now_ms);
-        let mut forecast = Forecast { since_ms, ..Forecast::default() };
+        let mut forecast = Forecast { since_ms, made_ms: self.now_ms, ..Forecast::default() };
 
-        for home in self.logs.regions.iter().filter(|region| without.as_ref().is_none_or(|lost| lost == *region)) {
+        for home in self.lost() {
             let others =
                 self.logs.regions.iter().filter(|region| *region != home && (to.is_empty() || to.contains(region)));
-            if !to.iter().eq([home]) {
-                replay::without(self, home, others.collect(), &mut forecast).await;
-            }
+            forecast.ends_with_last_record |= self.last_records_ms.contains_key(home);
+            replay::without(self, home, others.collect(), &mut forecast).await;
         }
-        forecast.uses.sort_by_key(|usage| std::cmp::Reverse((usage.verdict, usage.calls)));
+        foreign_sessions::add(self, &mut forecast).boxed().await;
+        forecast.sort();
+        aliases::add_used(&mut forecast);
         forecast
     }
 
@@ -165,7 +209,7 @@ impl<'a> Survey<'a> {
         from_ms: u64,
         unseen: &Mutex<BTreeSet<(String, String)>>,
     ) -> Result<()> {
-        let mut log = self.logs.open(region, from_ms..u64::MAX)?.with_groups(BTreeSet::new());
+        let mut log = self.logs.open(region, from_ms..u64::MAX, Some(BTreeSet::new())).await?;
         while unseen.lock().iter().any(|(_, home)| home != region.as_str()) {
             let Some(page) = log.next().await? else { break };
             let served = page.iter().filter_map(|line| match &line.read {
@@ -177,4 +221,28 @@ impl<'a> Survey<'a> {
         }
         Ok(())
     }
+}
+
+/// Returns the names that a key has in records. An alias means the key of each account that has it.
+async fn names_of_key(logs: &Logs<'_>, key: &str, lost: Option<&RegionName>) -> Result<Vec<String>> {
+    let name = key.rsplit(':').next().unwrap_or(key).trim_start_matches("key/");
+    let mut names = vec![name.to_owned()];
+    if !keys::is_alias(key) {
+        return Ok(names);
+    }
+
+    let is_lost_answering = logs.answering().any(|region| Some(region) == lost);
+    for region in logs.answering().filter(|region| !is_lost_answering || Some(*region) == lost) {
+        if key == name {
+            let aliases = keys::aliases::all_in(logs.client, region).await?;
+            names.extend(aliases.into_iter().filter(|(_, alias)| alias == key).map(|(key_id, _)| key_id));
+            continue;
+        }
+        match keys::describe_in(logs.client, region, key).await {
+            Ok(described) => names.push(described.key.key_id),
+            Err(error) if error.is_unavailable() => return Err(error),
+            Err(_no_such_alias) => {}
+        }
+    }
+    Ok(names)
 }

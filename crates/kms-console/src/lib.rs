@@ -11,7 +11,6 @@ mod feeds;
 mod host;
 mod json;
 mod memo;
-mod mirrored;
 mod pages;
 mod parts;
 mod routes;

@@ -116,7 +116,8 @@ impl Memo {
         entry.collect();
         let is_due = entry.last.as_ref().is_none_or(|(last, revision)| match last.value {
             Ok(_) => *revision != refresh.revision && last.at.elapsed() >= refresh.pause,
-            Err(_) => last.at.elapsed() >= RETRY_PAUSE,
+            // A reading with a long pause is expensive also when it fails.
+            Err(_) => last.at.elapsed() >= RETRY_PAUSE.max(refresh.pause / 10),
         });
         if entry.running.is_some() || !is_due {
             return None;

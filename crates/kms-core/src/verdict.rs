@@ -84,6 +84,7 @@ pub fn findings(condition: &Condition) -> Vec<Finding> {
         folder::findings,
         of_files,
         of_mirror,
+        of_retention,
     ]
     .iter()
     .flat_map(|part| part(condition))
@@ -271,6 +272,21 @@ fn of_mirror(condition: &Condition) -> Vec<Finding> {
     );
     let step = "Check the log of `meridian audit mirror`, and that it reaches this node's gRPC port.";
     vec![Finding::new("not-mirrored", Impact::Unhealthy, cause, step)]
+}
+
+fn of_retention(condition: &Condition) -> Vec<Finding> {
+    let region = &condition.region;
+    let own = condition.retention_failure.as_ref().map(|why| {
+        let cause = format!("{region} does not remove its old audit records, so its volume will fill up: {why}.");
+        let step = "Repair the archive. Until then, `meridian audit archive` with another folder frees the volume.";
+        Finding::new("audit-retention", Impact::Unhealthy, cause, step)
+    });
+    let of_mirror = condition.mirror_retention_failure.as_ref().map(|why| {
+        let cause =
+            format!("The audit mirror of {region} does not remove old records, so its volume will fill up: {why}.");
+        Finding::new("audit-retention", Impact::Unhealthy, cause, "Repair the archive of `meridian audit mirror`.")
+    });
+    own.into_iter().chain(of_mirror).collect()
 }
 
 fn of_files(it: &Condition) -> Vec<Finding> {

@@ -125,7 +125,8 @@ async fn use_key(session: &Api, key: &Key, home: &str) -> Option<Value> {
     let request = json!({ "KeyId": key.alias, "KeySpec": "AES_256", "EncryptionContext": context });
     let generated = first_answer(regions.clone(), |region| session.kms(region, "GenerateDataKey", &request)).await?;
     let request = json!({ "CiphertextBlob": generated["CiphertextBlob"], "EncryptionContext": context });
-    regions.rotate_left(1);
+    // In this order a failover reaches a Region that the instance does not call anyway, so a drill can prove it.
+    regions.reverse();
     first_answer(regions, |region| session.kms(region, "Decrypt", &request)).await
 }
 

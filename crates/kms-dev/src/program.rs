@@ -2,6 +2,7 @@
 
 use super::environment::Environment;
 use super::guard::Watched;
+use kms_node::hardening::with_huge_pages_of_parent;
 use rustix::process::{Pid, Signal};
 use std::ffi::OsString;
 use std::io;
@@ -57,7 +58,7 @@ impl Launch {
             command.process_group(0);
         }
         let cannot = |error: io::Error| io::Error::new(error.kind(), format!("cannot run {}: {error}", name.display()));
-        let child = command.spawn().map_err(cannot)?;
+        let child = with_huge_pages_of_parent(|| command.spawn()).map_err(cannot)?;
         let group = pid_of(&child).filter(|_| !self.is_interactive);
         let watched = group.map(Watched::group).or_else(|| pid_of(&child).map(Watched::process));
         Ok(Program { child, group, watched })

@@ -2,12 +2,13 @@
 //! used it and did not fail over.
 
 use crate::applications::{Applications, Observer};
+use crate::instances::{Evidence, Instances};
 use crate::records::{self, Record};
 use crate::samples::Work;
 use crate::stage::{AGENT, Stage};
 use crate::verdict::millis;
 use futures::TryStreamExt as _;
-use kms_audit::ReadLine;
+use kms_audit::{ReadLine, RecordedCall};
 use kms_client::keys::{self, KeySummary};
 use kms_client::readiness::{self, Question};
 use kms_client::text::{counted, grouped, span};
@@ -42,7 +43,7 @@ pub struct Impact {
     pub look_back_ms: u64,
     /// The number of principals that used the Region in that time, without the drill's own calls.
     pub user_count: usize,
-    /// The number of those that no other Region served during the outage.
+    /// The number of those without a proven failover during the outage.
     pub principal_count: usize,
     /// The first of those principals.
     pub principals: Vec<StayingPrincipal>,
@@ -72,7 +73,7 @@ pub struct AliasLeft {
     pub key_id: String,
 }
 
-/// A principal that used the lost Region, and that no other one served during the outage.
+/// A principal that used the lost Region, and has no proven failover during the outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StayingPrincipal {
     /// Its ARN. All sessions of a role count as one principal.
@@ -99,7 +100,11 @@ impl Elsewhere {
 pub(crate) struct Before {
     region: RegionName,
     impact: Impact,
+    look_back: AuditFilter,
     users: BTreeMap<String, StayingPrincipal>,
+    /// The users and sessions behind `users`.
+    callers: BTreeSet<String>,
+    instances: Instances,
     observer: Observer,
 }
 
@@ -124,18 +129,24 @@ impl Before {
             page.into_iter().for_each(|key| impact.add(key, &elsewhere));
         }
         let now = stage.journal.wall_clock_ms(stage.journal.now());
-        let filter =
+        let look_back =
             AuditFilter { from_ms: Some(now.saturating_sub(look_back_ms)), to_ms: Some(now), ..Default::default() };
         let mut users = BTreeMap::new();
+        let mut callers = BTreeSet::new();
+        let mut instances = Instances::default();
         let take = |record: Record| {
             if let Some(principal) = application_of(&record) {
                 let new = StayingPrincipal { principal: principal.to_owned(), calls: 0, last_call_ms: 0 };
                 let user = users.entry(principal.to_owned()).or_insert(new);
                 (user.calls, user.last_call_ms) = (user.calls + 1, record.event.time.millis());
+                callers.insert(record.event.principal.clone());
+            }
+            if let Some(call) = served_use(&record) {
+                instances.add_at_home(&call);
             }
             ControlFlow::Continue(())
         };
-        if let Err(error) = records::search(&stage.operator, region, filter, take).await {
+        if let Err(error) = records::search(&stage.operator, region, look_back.clone(), take).await {
             impact.gaps.push(format!("Principals may be missing: {error}. A shorter --look-back reads less."));
         }
 
@@ -143,27 +154,52 @@ impl Before {
             Question { without: Some(region.clone()), since: stage.settings.look_back, ..Question::default() };
         let observer =
             Observer::new(Box::pin(readiness::forecast_within(&stage.operator, &question, FORECAST_LIMIT)).await);
-        Ok(Self { region: region.clone(), impact, users, observer })
+        Ok(Self { region: region.clone(), impact, look_back, users, callers, instances, observer })
     }
 
     /// Completes the impact with the calls that the other Regions have recorded during the outage.
     pub(crate) async fn impact(self, stage: &Stage, cut: Duration, returned: Duration) -> Impact {
-        let Self { region, mut impact, mut users, mut observer } = self;
+        let Self { region, mut impact, look_back, mut users, callers, mut instances, mut observer } = self;
         impact.user_count = users.len();
         let [from_ms, to_ms] = [cut, returned].map(|at| Some(stage.journal.wall_clock_ms(at)));
         for other in others(stage, &region) {
-            if impact.user_count == 0 {
+            if impact.user_count == 0 && !observer.has_uses() {
                 break;
             }
+            let residents = add_residents(stage, other, look_back.clone(), &mut instances).await;
+            if let Err(error) = &residents {
+                impact.gaps.push(format!("Only calls through the agent count in {other}: {error}."));
+            }
+
             let take = |record: Record| {
                 let Some(principal) = application_of(&record) else { return ControlFlow::Continue(()) };
-                let error_code = record.event.error_code.as_deref();
-                match ReadLine::parse(&record.line).0 {
-                    ReadLine::FailoverCheck(_) => return ControlFlow::Continue(()),
-                    ReadLine::Use(call) => observer.add(&call, error_code),
-                    _ => {}
+                let read = ReadLine::parse(&record.line).0;
+                if let Some(error_code) = &record.event.error_code {
+                    if let ReadLine::Use(call) = &read {
+                        observer.add_refused(call, error_code);
+                    }
+                    return ControlFlow::Continue(());
                 }
-                if error_code.is_none() {
+
+                let caller = &record.event.principal;
+                let is_relayed = record.failover_from.as_deref() == Some(region.as_str());
+                let is_failover = match read {
+                    ReadLine::FailoverCheck(_) => false,
+                    ReadLine::Use(call) => {
+                        let evidence = match &residents {
+                            _ if is_relayed => instances.add_relayed(&call),
+                            Ok(()) => instances.add_direct(&call),
+                            Err(_) => Evidence::OtherInstance,
+                        };
+                        observer.add_served(&call, evidence);
+                        evidence == Evidence::Failover
+                    }
+                    _ if is_relayed => true,
+                    _ => {
+                        residents.is_ok() && callers.contains(caller) && !instances.is_resident(other.as_str(), caller)
+                    }
+                };
+                if is_failover {
                     users.remove(principal);
                 }
                 ControlFlow::Continue(())
@@ -174,7 +210,7 @@ impl Before {
             }
         }
 
-        impact.applications = observer.finish();
+        impact.applications = observer.finish(&instances);
         impact.principal_count = users.len();
         impact.principals = users.into_values().take(LISTED_MAX).collect();
         let lost = stage.load.callers.regions.iter().filter(|called| *called.name() == region);
@@ -183,6 +219,34 @@ impl Before {
         let length = returned.saturating_sub(cut);
         impact.has_stopped = calls.any(|call| call.ended() > cut && (!call.is_answered || call.took > length / 2));
         impact
+    }
+}
+
+/// Adds the instances that used a Region before the outage. Their calls there prove no failover.
+async fn add_residents(
+    stage: &Stage,
+    region: &RegionName,
+    period: AuditFilter,
+    instances: &mut Instances,
+) -> kms_client::Result<()> {
+    let take = |record: Record| {
+        if record.failover_from.is_none()
+            && let Some(call) = served_use(&record)
+        {
+            instances.add_resident(&call);
+        }
+        ControlFlow::Continue(())
+    };
+    records::search(&stage.operator, region, period, take).await
+}
+
+fn served_use(record: &Record) -> Option<RecordedCall> {
+    if application_of(record).is_none() || record.event.error_code.is_some() {
+        return None;
+    }
+    match ReadLine::parse(&record.line).0 {
+        ReadLine::Use(call) => Some(call),
+        _ => None,
     }
 }
 
@@ -248,7 +312,7 @@ impl Impact {
                  seen one fail over."
             ),
             users => format!(
-                "{} used {region} in the {time} before the outage. {} of them got no call served elsewhere during it.{}",
+                "{} used {region} in the {time} before the outage. For {} of them, no call during it proves a failover.{}",
                 counted(users, "principal"),
                 self.principal_count,
                 limit_note(self.principal_count)

@@ -23,6 +23,7 @@ mod checks;
 mod drill;
 mod fault;
 mod impact;
+mod instances;
 mod live;
 mod load;
 mod preflight;

@@ -18,13 +18,22 @@ const PAGE: u32 = 10_000;
 pub(crate) struct Record {
     pub(crate) event: Event,
     pub(crate) agent: String,
+    /// The Region from which the agent has failed the call over.
+    pub(crate) failover_from: Option<String>,
     pub(crate) line: String,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Origin {
+    user_agent: String,
+    additional_event_data: Option<Additional>,
+}
+
 #[derive(Deserialize)]
-struct Agent {
-    #[serde(default, rename = "userAgent")]
-    text: String,
+#[serde(rename_all = "camelCase")]
+struct Additional {
+    failover_from: Option<String>,
 }
 
 /// Passes the matching records to `take`, oldest first, until it breaks.
@@ -41,8 +50,12 @@ pub(crate) async fn search(
         let (mut audit, mut after) = (client.audit(region)?, None);
         let failed = |status| ClientError::from_status(region, &status);
         loop {
-            let request =
-                SearchAuditRequest { filter: Some(filter.clone()), limit: PAGE, after: after.take(), grouping: None };
+            let request = SearchAuditRequest {
+                filter: Some(filter.clone()),
+                limit: PAGE,
+                after: after.take(),
+                ..Default::default()
+            };
             let mut pages = audit.search_audit(request).await.map_err(failed)?.into_inner();
             while let Some(page) = pages.message().await.map_err(failed)? {
                 if page.records.iter().filter_map(|line| parse(line)).try_for_each(&mut take).is_break() {
@@ -76,6 +89,7 @@ pub(crate) async fn count(client: &Client, region: &RegionName) -> Result<u64> {
 }
 
 fn parse(line: &str) -> Option<Record> {
-    let agent = serde_json::from_str::<Agent>(line).map(|agent| agent.text).unwrap_or_default();
-    Some(Record { line: line.to_owned(), event: Event::parse(line)?, agent })
+    let origin = serde_json::from_str::<Origin>(line).unwrap_or_default();
+    let failover_from = origin.additional_event_data.and_then(|additional| additional.failover_from);
+    Some(Record { line: line.to_owned(), event: Event::parse(line)?, agent: origin.user_agent, failover_from })
 }

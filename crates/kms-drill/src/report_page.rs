@@ -50,6 +50,7 @@ pub(crate) fn of(report: &Report, signer: &RegionName) -> Page {
 fn verdict(report: &Report) -> (Tone, String) {
     let broken = report.promises.iter().filter(|promise| promise.is_broken()).count();
     let stopped = report.impact.as_ref().map_or(0, |impact| impact.applications.count);
+    let unproven = report.impact.as_ref().map_or(0, |impact| impact.applications.unproven_count);
     match (broken, report.not_tried.len()) {
         (0, _) if stopped > 0 => (
             Tone::Untried,
@@ -57,6 +58,14 @@ fn verdict(report: &Report) -> (Tone, String) {
                 "{} kept, but {} did not fail over",
                 counted(report.promises.len(), "promise"),
                 counted(stopped, "application")
+            ),
+        ),
+        (0, _) if unproven > 0 => (
+            Tone::Untried,
+            format!(
+                "{} kept, but the failover of {} is not proven",
+                counted(report.promises.len(), "promise"),
+                counted(unproven, "application")
             ),
         ),
         (0, 0) => (Tone::Kept, "Every promise was kept".to_owned()),
@@ -109,7 +118,7 @@ fn applications(impact: &Impact) -> Section {
         let forecast = &usage.forecast;
         vec![
             forecast.caller.clone(),
-            forecast.key.clone(),
+            forecast.key_label(),
             forecast.operation.to_owned(),
             usage.observed.clone(),
             usage.expectation(),

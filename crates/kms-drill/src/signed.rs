@@ -79,6 +79,12 @@ impl Summary {
     pub fn stopped_applications(&self) -> u64 {
         self.impact["applications"]["count"].as_u64().unwrap_or_default()
     }
+
+    /// Returns the number of further applications whose failover is not proven. Earlier reports count none.
+    #[must_use]
+    pub fn unproven_applications(&self) -> u64 {
+        self.impact["applications"]["unproven_count"].as_u64().unwrap_or_default()
+    }
 }
 
 /// A saved report whose signature is valid.

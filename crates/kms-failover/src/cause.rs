@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+const OR_BY_POLICY: &str = "or allow it by an identity policy.";
+
 /// Why a Region does not serve a use, or why that is unknown. `Display` gives the sentence.
 ///
 /// `home` is the Region that serves the use today, `region` is another one, and `key` is the caller's name for the key.
@@ -20,6 +22,10 @@ pub enum Cause {
     GrantAtHome { key: String, home: String },
     /// A grant allows the call at home but not in this Region.
     NoGrant { key: String, home: String, region: String },
+    /// The caller gets a new grant for each job, which only home can create.
+    ShortLivedGrant { home: String },
+    /// The operation reads or changes what belongs to one Region.
+    OnlyAtHome { operation: &'static str, home: String },
     /// The replica's key policy does not allow the call.
     KeyPolicy { key: String, home: String, region: String },
     /// A policy of the caller tests tags or aliases that the replica lacks.
@@ -55,7 +61,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Returns what removes the cause, as a sentence or a command.
+    /// Returns what removes the cause, as a sentence. A command is safe only after a look at the keys, so there is none.
     #[must_use]
     pub fn repair(&self) -> String {
         match self {
@@ -65,15 +71,24 @@ impl Cause {
             Self::NoReplica { is_multi_region: false, .. } => {
                 "Use a multi-Region key with a replica, and re-encrypt the data with it.".to_owned()
             }
-            Self::NotInRegion { key, region } => format!("meridian keys replicate {key} --to {region}"),
-            Self::AliasDiffers { alias, home, region } => {
-                format!("Point {alias} to the replica in {region}: meridian keys sync {alias} --from {home} --repoint")
+            Self::NotInRegion { key, region } => {
+                format!("Replicate {key} to {region}, and give the replica the same alias and permissions.")
             }
-            Self::GrantAtHome { key, home }
-            | Self::NoGrant { key, home, .. }
-            | Self::KeyPolicy { key, home, .. }
-            | Self::TagsOrAliases { key, home, .. } => {
-                format!("meridian keys sync {key} --from {home}")
+            Self::AliasDiffers { alias, home, region } => format!(
+                "Let {alias} name the same key in {region} as in {home}. If programs there need it for another key, use \
+                 a new alias."
+            ),
+            Self::GrantAtHome { key, .. } => format!("Create its grant on {key} in the other Regions, {OR_BY_POLICY}"),
+            Self::NoGrant { key, region, .. } => format!("Create its grant on {key} in {region}, {OR_BY_POLICY}"),
+            Self::ShortLivedGrant { .. } => {
+                "Allow it by an identity policy or a lasting grant. None, if its access was meant to end.".to_owned()
+            }
+            Self::OnlyAtHome { .. } => {
+                "Let the program work without this call, and then list it as expected.".to_owned()
+            }
+            Self::KeyPolicy { key, region, .. } => format!("Allow it in the key policy of {key} in {region}."),
+            Self::TagsOrAliases { key, region, .. } => {
+                format!("Give {key} in {region} the tags or aliases that its policy tests.")
             }
             Self::RegionInPolicy { region, .. } => {
                 format!(
@@ -97,7 +112,7 @@ impl Cause {
             }
             Self::FilesMayDiffer { files, home, region } => format!("Give {region} the same {files} as {home}."),
             Self::NoRenewal { region } => {
-                format!("Give {region} the same token issuers and principals, and allow AssumeRole there.")
+                format!("Give {region} the same token issuers and principals, and allow it in the role's trust policy.")
             }
             Self::MissingFact(_) => "Try the call in another Region, for example with DryRun.".to_owned(),
             Self::RefusedAtHome { home, .. } => {
@@ -147,6 +162,10 @@ impl fmt::Display for Cause {
             Self::Refused { region, code } => write!(f, "{region} refuses the call with {code}."),
             Self::GrantAtHome { home, .. } => write!(f, "Its grant exists only in {home}."),
             Self::NoGrant { region, .. } => write!(f, "Its grant is missing in {region}."),
+            Self::ShortLivedGrant { home } => {
+                write!(f, "Its grant has ended, and grants on this key come and go. Only {home} can create the next.")
+            }
+            Self::OnlyAtHome { operation, home } => write!(f, "Only {home} can serve {operation}."),
             Self::KeyPolicy { region, .. } => write!(f, "The key policy in {region} does not allow it."),
             Self::TagsOrAliases { region, .. } => {
                 write!(f, "Its policy tests the key's tags or aliases, and does not allow it in {region}.")

@@ -2,7 +2,7 @@
 
 use crate::PluginError;
 use kms_tls::pki::chain::Validity;
-use kms_tls::{ClientTls, Credentials, PeerCalls, PeerIdentity, Revocations, TlsFiles};
+use kms_tls::{ClientTls, Credentials, FileVersions, PeerCalls, PeerIdentity, Revocations, TlsFiles};
 use kms_types::ClusterId;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -16,21 +16,30 @@ pub(crate) struct Certificate {
     files: TlsFiles,
     calls: PeerCalls,
     validity: Mutex<Option<Validity>>,
+    /// The versions of the files that are in use.
+    versions: Mutex<FileVersions>,
 }
 
 impl Certificate {
     pub(crate) fn load(files: TlsFiles, cluster_id: ClusterId) -> Result<Self, PluginError> {
+        let versions = Mutex::new(files.versions());
         let credentials = of_principal(&files, &cluster_id)?;
         let tls = Arc::new(ClientTls::new(credentials.client_config()?));
         let calls = PeerCalls { cluster_id, tls, revocations: Revocations::default(), user_agent: USER_AGENT.into() };
-        Ok(Self { files, calls, validity: Mutex::new(credentials.validity()) })
+        Ok(Self { files, calls, validity: Mutex::new(credentials.validity()), versions })
+    }
+
+    pub(crate) fn have_files_changed(&self) -> bool {
+        self.files.versions() != *self.versions.lock()
     }
 
     /// Reads the files again. An error changes nothing.
     pub(crate) fn reload(&self) -> Result<(), PluginError> {
+        let versions = self.files.versions();
         let credentials = of_principal(&self.files, &self.calls.cluster_id)?;
         self.calls.tls.store(credentials.client_config()?);
         *self.validity.lock() = credentials.validity();
+        *self.versions.lock() = versions;
         Ok(())
     }
 

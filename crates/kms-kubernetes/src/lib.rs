@@ -35,6 +35,8 @@ use tokio_util::sync::CancellationToken;
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 /// Calls in progress on one connection. The client queues further ones.
 const STREAMS_MAX: u32 = 128;
+/// Time between two checks of the certificate's files.
+const FILES_PERIOD: Duration = Duration::from_secs(2);
 
 /// The settings of a plugin.
 #[derive(Clone, Debug)]
@@ -73,8 +75,8 @@ pub enum PluginError {
     Listener(String),
 }
 
-/// Serves the API server until `shutdown`, and reads the certificate again for each message of `reloads`. Starts even if
-/// no Region answers.
+/// Serves the API server until `shutdown`, and reads the certificate again for each message of `reloads` and whenever
+/// its files change. Starts even if no Region answers.
 ///
 /// # Errors
 /// [`PluginError`] names the file or the address that cannot be used. The loss of the socket is an error too, so that a
@@ -111,16 +113,25 @@ pub async fn run(config: Config, reloads: mpsc::Receiver<()>, shutdown: Cancella
         outcome = drained => outcome,
         never = plugin.watch() => match never {},
         never = operations::serve(operations, &plugin, &certificate) => match never {},
-        never = reload(&certificate, reloads) => match never {},
+        never = reload(&certificate, &plugin, reloads) => match never {},
     }
 }
 
-async fn reload(certificate: &Certificate, mut reloads: mpsc::Receiver<()>) -> Infallible {
-    while reloads.recv().await.is_some() {
-        match certificate.reload() {
+async fn reload(certificate: &Certificate, plugin: &Plugin, mut reloads: mpsc::Receiver<()>) -> Infallible {
+    loop {
+        let is_due = tokio::select! {
+            Some(()) = reloads.recv() => true,
+            () = tokio::time::sleep(FILES_PERIOD) => certificate.have_files_changed(),
+        };
+        if !is_due {
+            continue;
+        }
+
+        // The replacement of an authority waits until no connection has a former certificate.
+        let reconnect = |()| plugin.regions().iter().try_for_each(|region| region.reconnect(certificate.calls()));
+        match certificate.reload().and_then(reconnect) {
             Ok(()) => tracing::info!("the certificate was read again; new connections use it"),
             Err(error) => tracing::error!(error = with_causes(&error), "reload failed; the former certificate stays"),
         }
     }
-    std::future::pending().await
 }

@@ -70,6 +70,10 @@ impl Plugin {
         }))
     }
 
+    pub(crate) fn regions(&self) -> &[Region] {
+        &self.0.regions
+    }
+
     /// Returns whether the last probe of any Region succeeded with the newest material.
     pub(crate) fn is_ready(&self) -> bool {
         self.0.choice.lock().is_ready()

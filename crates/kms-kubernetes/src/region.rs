@@ -7,6 +7,7 @@ use kms_proto::kms::v1 as pb;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_tls::PeerCalls;
 use kms_types::{KeyMaterialId, RegionName, with_causes};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::sync::Arc;
@@ -22,15 +23,24 @@ const ERROR_TRAILER: &str = "x-meridian-error";
 #[derive(Debug)]
 pub(crate) struct Region {
     pub(crate) name: RegionName,
-    client: KmsClient,
+    address: String,
+    client: Mutex<KmsClient>,
 }
 
 impl Region {
     pub(crate) fn new(name: &RegionName, address: &str, calls: &PeerCalls) -> Result<Self, PluginError> {
-        let address = address.to_owned();
-        let channel = kms_tls::channel(Arc::new(move || address.clone()), name, calls)
-            .map_err(|error| PluginError::Configuration(format!("Region {name}: {}", with_causes(&error))))?;
-        Ok(Self { name: name.clone(), client: KmsClient::new(channel) })
+        let client = Mutex::new(connect(name, address, calls)?);
+        Ok(Self { name: name.clone(), address: address.to_owned(), client })
+    }
+
+    /// Gives later calls a new connection. The former one ends with its last call.
+    pub(crate) fn reconnect(&self, calls: &PeerCalls) -> Result<(), PluginError> {
+        *self.client.lock() = connect(&self.name, &self.address, calls)?;
+        Ok(())
+    }
+
+    fn client(&self) -> KmsClient {
+        self.client.lock().clone()
     }
 
     /// Encrypts, and decrypts the result. That proves that the principal may do both, and yields the material's ID.
@@ -40,7 +50,7 @@ impl Region {
             plaintext: plaintext.to_vec(),
             encryption_context: context(),
         };
-        let answer = self.client.clone().encrypt(request).await.map_err(|error| explained(&error))?.into_inner();
+        let answer = self.client().encrypt(request).await.map_err(|error| explained(&error))?.into_inner();
         if answer.key_material_version == 0 {
             return Err(Status::failed_precondition("the node runs Meridian 0.1, and the plugin needs 0.2 or later"));
         }
@@ -55,12 +65,19 @@ impl Region {
             encryption_context: context(),
             key_id: key.name_in(&self.name),
         };
-        let answer = self.client.clone().decrypt(request).await.map_err(|error| explained(&error))?.into_inner();
+        let answer = self.client().decrypt(request).await.map_err(|error| explained(&error))?.into_inner();
         let plaintext = Zeroizing::new(answer.plaintext);
         let material = KeyMaterialId::parse(&answer.key_material_id)
             .map_err(|_invalid| Status::internal("the answer to Decrypt has no key material ID"))?;
         Ok((plaintext, MaterialName { key: key.id(), material }))
     }
+}
+
+fn connect(name: &RegionName, address: &str, calls: &PeerCalls) -> Result<KmsClient, PluginError> {
+    let address = address.to_owned();
+    let channel = kms_tls::channel(Arc::new(move || address.clone()), name, calls)
+        .map_err(|error| PluginError::Configuration(format!("Region {name}: {}", with_causes(&error))))?;
+    Ok(KmsClient::new(channel))
 }
 
 fn context() -> BTreeMap<String, String> {

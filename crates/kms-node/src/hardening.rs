@@ -2,7 +2,7 @@
 
 use rustix::process::{Pid, Resource, Rlimit};
 
-pub use kms_platform::{IS_FOR_PRODUCTION, raise_lock_capability};
+pub use kms_platform::{IS_FOR_PRODUCTION, raise_lock_capability, with_huge_pages_of_parent};
 
 /// The limit on open files if the hard one is infinite, as on macOS, which refuses a soft limit above its `OPEN_MAX`.
 const OPEN_FILES_IF_UNLIMITED: u64 = 10_240;

@@ -1,6 +1,5 @@
 //! The node of one Region. [`node::run`] builds its parts from a [`config::NodeConfig`] and serves until it is stopped.
 
-pub mod checkpoint_copy;
 pub mod config;
 pub mod error;
 pub mod grpc;
@@ -8,8 +7,8 @@ pub mod hardening;
 pub mod listen;
 pub mod logging;
 pub mod node;
-pub mod signatures;
 pub mod tls;
 
 mod entropy;
 mod metric;
+mod signatures;

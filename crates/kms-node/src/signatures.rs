@@ -2,12 +2,10 @@
 //! of all Regions from the list of Regions.
 
 use arc_swap::ArcSwap;
-use kms_audit::{Signature, Signer, SignerError, SigningKeyId, Verifier};
+use kms_audit::{RegionKeys, Signature, Signer, SignerError, SigningKeyId};
 use kms_core::control::ControlState;
 use kms_core::recovery::backup::KeyBackup;
 use kms_crypto::{CryptoError, SigningKey, SigningPublicKey};
-use kms_types::RegionName;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Signs in the name of this Region. Signed bytes begin with a label of their purpose.
@@ -44,40 +42,16 @@ impl Signer for RegionSigner {
     }
 }
 
-/// The public signing keys of all Regions, former ones included.
-#[derive(Clone, Debug, Default)]
-pub struct RegionKeys(BTreeMap<RegionName, Vec<SigningPublicKey>>);
-
-impl RegionKeys {
-    /// Returns the keys in the list of Regions.
-    pub(crate) fn of(state: &ControlState) -> Self {
-        let mut keys = Self::default();
-        for line in state.present_and_former_regions() {
-            for key in line.former_signing_keys.iter().chain([&line.signing_public_key]) {
-                // A key of a kind that this version does not know checks nothing.
-                if let Ok(key) = SigningPublicKey::from_bytes(key) {
-                    keys.add(line.region.clone(), key);
-                }
+/// Returns the public signing keys in the list of Regions, former ones included.
+pub(crate) fn region_keys(state: &ControlState) -> RegionKeys {
+    let mut keys = RegionKeys::default();
+    for line in state.present_and_former_regions() {
+        for key in line.former_signing_keys.iter().chain([&line.signing_public_key]) {
+            // A key of a kind that this version does not know checks nothing.
+            if let Ok(key) = SigningPublicKey::from_bytes(key) {
+                keys.add(line.region.clone(), key);
             }
         }
-        keys
     }
-
-    /// Returns whether a Region has, or has had, the key with this ID.
-    pub(crate) fn has(&self, region: &RegionName, id: &[u8; 32]) -> bool {
-        self.0.get(region).is_some_and(|keys| keys.iter().any(|key| key.id() == *id))
-    }
-
-    /// Adds a key of a Region.
-    pub fn add(&mut self, region: RegionName, key: SigningPublicKey) {
-        self.0.entry(region).or_default().push(key);
-    }
-}
-
-impl Verifier for RegionKeys {
-    fn verify(&self, region: &RegionName, bytes: &[u8], signature: &Signature) -> bool {
-        let keys = self.0.get(region).map(Vec::as_slice).unwrap_or_default();
-        let named = keys.iter().find(|key| key.id() == *signature.key.as_bytes());
-        named.is_some_and(|key| key.verify(bytes, &signature.bytes))
-    }
+    keys
 }

@@ -28,6 +28,11 @@ pub fn lock_memory() -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Only calls `start`, because there are no transparent huge pages.
+pub fn with_huge_pages_of_parent<T>(start: impl FnOnce() -> T) -> T {
+    start()
+}
+
 /// Does nothing. The guard of `meridian dev` ends its nodes.
 ///
 /// # Errors

@@ -46,7 +46,27 @@ pub fn lock_memory() -> io::Result<()> {
     if limit.current.is_some() {
         rustix::process::setrlimit(Resource::Memlock, Rlimit { current: Some(0), ..limit })?;
     }
-    Ok(rustix::mm::mlockall(flags)?)
+    let locked = rustix::mm::mlockall(flags);
+
+    // Child processes inherit the limit.
+    rustix::process::setrlimit(Resource::Memlock, limit)?;
+    Ok(locked?)
+}
+
+/// Lets the processes that `start` creates use transparent huge pages, unless this one's parent may not use them.
+///
+/// The allocator switches huge pages off before `main`, and child processes inherit that.
+pub fn with_huge_pages_of_parent<T>(start: impl FnOnce() -> T) -> T {
+    let parent = std::fs::read_to_string(format!("/proc/{}/status", std::os::unix::process::parent_id()));
+    if parent.is_ok_and(|status| status.contains("THP_enabled:\t0")) {
+        return start();
+    }
+
+    // A refusal only changes how fast a process runs.
+    let _allowed = rustix::thread::disable_transparent_huge_pages(false);
+    let started = start();
+    let _disabled = rustix::thread::disable_transparent_huge_pages(true);
+    started
 }
 
 /// Makes the kernel kill this process when its parent ends.

@@ -99,6 +99,18 @@ impl Condition {
         holds.then_some(&self.key)
     }
 
+    /// Returns whether all requests that lack the keys for which `is_missing` is true get the same result.
+    pub(crate) fn is_decided_without(&self, effect: Effect, is_missing: impl Fn(&ConditionKey) -> bool) -> bool {
+        if is_missing(&self.key) {
+            return true;
+        }
+
+        let is_unresolved = |value: &Value| matches!(value, Value::Text(text) if text.needed_keys().any(&is_missing));
+        let result_with_key = self.operator.negated && effect == Effect::Deny;
+        let result_without_key = self.key_that_may_be_absent().is_some();
+        self.values.iter().all(is_unresolved) && result_with_key == result_without_key
+    }
+
     /// Evaluates the condition for a request, in a statement of this effect.
     pub(crate) fn holds(&self, effect: Effect, context: &RequestContext<'_>) -> bool {
         if self.operator.comparison == Comparison::Null {

@@ -129,6 +129,14 @@ impl Pattern {
         })
     }
 
+    /// Returns the condition keys that the variables without a default name.
+    pub(crate) fn needed_keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.parts.iter().filter_map(|part| match part {
+            Part::Variable { key, default: None } => Some(key),
+            Part::Variable { .. } | Part::Literal(_) | Part::Many | Part::One => None,
+        })
+    }
+
     /// Returns whether the pattern can match a text that begins with `text`.
     pub(crate) fn may_begin_with(&self, text: &str) -> bool {
         match self.parts.first() {

@@ -160,8 +160,9 @@ impl<'a> Candidate<'a> {
 mod tests {
     use super::*;
     use crate::test_requests::ada;
-    use crate::{DocumentKind, RequestContext};
+    use crate::{DocumentKind, Pairs, RequestContext};
     use serde_json::{Value, json};
+    use std::collections::BTreeMap;
 
     fn statement(effect: &str, principal: Option<&str>, condition: Value) -> Value {
         let mut statement =
@@ -173,7 +174,9 @@ mod tests {
     }
 
     fn policy(kind: DocumentKind, statements: &[Value]) -> NamedPolicy {
-        let document = PolicyDocument::parse(&json!({ "Statement": statements }).to_string(), kind).unwrap();
+        let document =
+            PolicyDocument::parse(&json!({ "Version": "2012-10-17", "Statement": statements }).to_string(), kind)
+                .unwrap();
         NamedPolicy { name: "own".into(), document: Arc::new(document) }
     }
 
@@ -198,6 +201,27 @@ mod tests {
         assert_eq!(of_ada(&key, policies), [Permission { allowed_by, conditions: Vec::new() }]);
         assert_eq!(of_ada(&key, CallerPolicies::default()), []);
         assert_eq!(of_ada(&key, CallerPolicies { boundary: Some(&in_region("us-east-1")), ..policies }), []);
+    }
+
+    #[test]
+    fn an_open_condition_shows_the_tag_of_the_key_and_fails_without_it() {
+        let condition = json!({ "StringEquals": { "kms:EncryptionContext:team": "${aws:ResourceTag/team}" } });
+        let reverse = json!({ "StringEquals": { "aws:ResourceTag/team": "${kms:EncryptionContext:team}" } });
+        for condition in [condition, reverse] {
+            let own = [policy(DocumentKind::Identity, &[statement("Allow", None, condition)])];
+            let policies = CallerPolicies { identity: &own, ..CallerPolicies::default() };
+            let document = policy(DocumentKind::Key, &[statement("Allow", Some("111122223333"), json!({}))]).document;
+            let arn = "arn:aws:kms:eu-west-1:111122223333:key/k";
+            let key = KeyResource { arn, account: &ada().account, policy: &document };
+            let with_tag = |name: &str| {
+                let tags = BTreeMap::from([(name.to_owned(), "risk".to_owned())]);
+                let context = RequestContext::new(Action::Decrypt, ada()).resource_tags(Pairs::of_map(&tags));
+                permissions_on_key(&AccessRequest { context: &context, policies }, &key, &[])
+            };
+
+            assert!(with_tag("team")[0].conditions[0].ends_with(r#", where aws:resourcetag/team is "risk""#));
+            assert_eq!(with_tag("other"), []);
+        }
     }
 
     #[test]

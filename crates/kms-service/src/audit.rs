@@ -78,6 +78,8 @@ impl Collected {
             Some(region) => shown.text(Member::FAILOVER_CHECK, region.to_string()),
             None => shown,
         };
+        let shown = if self.is_via_agent { shown.flag(Member::VIA_AGENT, true) } else { shown };
+        let shown = if self.is_unsignable { shown.flag(Member::AGENT_CANNOT_SIGN, true) } else { shown };
         let Some(attestation) = &self.attestation else { return shown };
         let module_id = attestation.module_id().to_owned();
         let recipient = Elements::new().text(Member::ATTESTATION_DOCUMENT_MODULE_ID, module_id);

@@ -20,7 +20,7 @@ use kms_policy::{
     AccessRequest, Action, CallerPolicies, Decision, Denied, GrantConstraints, GrantTerms, KeyResource, Names, Pairs,
     PolicyDocument, RequestContext, RetirableGrant, decide_on_account, decide_with_grants, may_put_next_policy,
 };
-use kms_types::{AccountId, EncryptionContext, KeyArn, NameEpoch};
+use kms_types::{AccountId, EncryptionContext, KeyArn, NameEpoch, Timestamp};
 use std::sync::Arc;
 
 /// A request with an authenticated caller. Operations accept nothing else, so none can run without authentication.
@@ -40,6 +40,8 @@ pub(crate) struct Access<'a> {
     config: &'a ServiceConfig,
     /// Whether the control state has changes that the leader lacks, so that no decision counts.
     has_diverged: bool,
+    /// Any key may have been used until this time, because the store was an older copy.
+    uses_lost_before: Timestamp,
 }
 
 /// The resource of an action.
@@ -76,7 +78,9 @@ impl Service {
             .requested_region(region)
             .secure_transport(caller.origin.secure_transport);
         let context = with_origin(with_identity(context, &caller.identity), caller);
-        Access { caller, context, config: self.config(), has_diverged: self.published().has_diverged() }
+        let has_diverged = self.published().has_diverged();
+        let uses_lost_before = self.published().uses_lost_before();
+        Access { caller, context, config: self.config(), has_diverged, uses_lost_before }
     }
 }
 
@@ -245,7 +249,7 @@ impl<'a> Access<'a> {
         let context: RequestContext<'_> = self.context;
         let context = context.key(key.facts).resource_tags(Pairs::of_map(key.tags));
         let context = context.resource_aliases(Names::new(&aliases), self.config.quotas.aliases_per_key);
-        match key.unused_since(self.config) {
+        match key.unused_since(self.config).map(|since| since.max(self.uses_lost_before)) {
             Some(since) => decide(&context.unused_since(since, self.config.day_length.days(1))),
             None => decide(&context),
         }

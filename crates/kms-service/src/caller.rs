@@ -139,6 +139,10 @@ pub struct Collected {
     pub failover_from: Option<RegionName>,
     /// The Region whose loss the caller only rehearses with this request.
     pub failover_check: Option<RegionName>,
+    /// Whether the caller says that the agent has relayed the request to its home.
+    pub is_via_agent: bool,
+    /// Whether the caller says that the agent could not sign the request for another Region.
+    pub is_unsignable: bool,
     /// Why the request was throttled, if that happened before it had any effect.
     pub throttled: Option<ThrottleCause>,
 }
@@ -328,6 +332,16 @@ impl AuditDetails {
     /// Records the Region that the caller says it has failed over from. No decision depends on it.
     pub fn failed_over_from(&self, region: RegionName) {
         self.collected.lock().failover_from = Some(region);
+    }
+
+    /// Records that the agent has relayed the request to its home. No decision depends on it.
+    pub fn came_via_agent(&self) {
+        self.collected.lock().is_via_agent = true;
+    }
+
+    /// Records that the agent could not sign the request for another Region. No decision depends on it.
+    pub fn agent_cannot_sign(&self) {
+        self.collected.lock().is_unsignable = true;
     }
 
     /// Records that the request only checks whether calls could fail over from a Region.

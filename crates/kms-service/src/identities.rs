@@ -75,6 +75,11 @@ impl Identities {
         self.users.by_certificate.pin().get(uri).cloned()
     }
 
+    /// Returns the user with this unique ID (`AIDA…`), if it is enabled. Does not check the lease.
+    pub(crate) fn user_by_unique_id(&self, unique_id: &str) -> Option<Arc<Identity>> {
+        self.users.by_unique_id.pin().get(unique_id).cloned()
+    }
+
     /// Returns the role with this ARN, path included, if it is enabled. Does not check the lease.
     #[must_use]
     pub fn role(&self, arn: &str) -> Option<Arc<KnownRole>> {

@@ -1,8 +1,10 @@
 //! The grants on one key, indexed by grantee and constraints for decisions, and by ID for grant tokens.
 
 mod by_demands;
+mod context_names;
 
 use by_demands::ByDemands;
+use context_names::ContextNames;
 use kms_core::regional::{GrantPrincipal, GrantRecord};
 use kms_policy::RequestContext;
 use kms_types::GrantId;
@@ -23,6 +25,7 @@ struct Maps {
     by_grantee: papaya::HashMap<String, Arc<ById>>,
     /// The same grants as `by_grantee`.
     by_demands: ByDemands,
+    context_names: ContextNames,
 }
 
 impl std::fmt::Debug for KeyGrants {
@@ -48,7 +51,10 @@ impl KeyGrants {
             };
             of_grantee.pin().insert(grant.grant_id, Arc::clone(grant));
         }
-        maps.by_id.pin().insert(grant.grant_id, Arc::clone(grant));
+        maps.context_names.add(grant);
+        if let Some(replaced) = maps.by_id.pin().insert(grant.grant_id, Arc::clone(grant)) {
+            maps.context_names.remove(replaced);
+        }
     }
 
     pub(crate) fn remove(&self, grant_id: &GrantId) {
@@ -56,6 +62,7 @@ impl KeyGrants {
         let by_id = maps.by_id.pin();
         let Some(grant) = by_id.remove(grant_id) else { return };
         maps.by_demands.remove(grant);
+        maps.context_names.remove(grant);
 
         let GrantPrincipal::Arn(grantee) = &grant.grantee else { return };
         let by_grantee = maps.by_grantee.pin();
@@ -69,6 +76,14 @@ impl KeyGrants {
     /// Returns whether the grant exists.
     pub(crate) fn has(&self, grant_id: &GrantId) -> bool {
         self.0.get().is_some_and(|maps| maps.by_id.pin().contains_key(grant_id))
+    }
+
+    /// Returns the names in the encryption context that any grant on the key tests; none if this grantee has no grant.
+    pub(crate) fn context_names_for(&self, grantee: &str) -> Vec<String> {
+        match self.0.get() {
+            Some(maps) if maps.by_grantee.pin().contains_key(grantee) => maps.context_names.all(),
+            Some(_) | None => Vec::new(),
+        }
     }
 
     /// Calls `see` for each grant to this grantee, until it returns `Break`.

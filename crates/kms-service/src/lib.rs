@@ -59,7 +59,7 @@ pub mod operations;
 pub use assume_role::{AssumeRoleError, AssumeRoleRequest, AssumeRoleResponse};
 pub use audit::AuditSink;
 pub use authorise::Authenticated;
-pub use authorise::key_access::{KeyAccess, ProposedGrant, ProposedKey};
+pub use authorise::key_access::{ChangedGrants, KeyAccess, ProposedGrant, ProposedKey};
 pub use background::{FormerKeys, Progress, SetAsideError};
 pub use call_record::{CallLog, CallRecord};
 pub use caller::{AuditDetails, Caller, Collected, Identity, IdentityKind, Origin, TlsConnection};
@@ -75,6 +75,7 @@ pub use iam::{
 };
 pub use identities::{DirectoryKey, Identities, KnownRole};
 pub use identity_admin::{AccessKeyKind, IdentityError, NewPrincipal, NewRole};
+pub use key_properties::{FoundGrant, RevokedGrants};
 pub use key_regions::KeyRegions;
 pub use key_uses::{KeyUses, UseClass, UsesByClass};
 pub use keyring::{Keks, Keyring, KeyringError, SecretName};

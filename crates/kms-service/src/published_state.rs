@@ -16,7 +16,7 @@ use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName, Timestamp};
 use parking_lot::RwLock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The published state of one Region.
 #[derive(Debug)]
@@ -41,6 +41,8 @@ pub struct PublishedState {
     awaits_restore: AtomicBool,
     /// Whether a key has lost a date since [`Self::take_lifted_date`].
     lifted_date: AtomicBool,
+    /// [`Self::uses_lost_before`], in milliseconds.
+    uses_lost_before_ms: AtomicU64,
     states: RwLock<States>,
 }
 
@@ -80,6 +82,7 @@ impl PublishedState {
             awaits_changes: AtomicBool::new(false),
             awaits_restore: AtomicBool::new(false),
             lifted_date: AtomicBool::new(false),
+            uses_lost_before_ms: AtomicU64::new(0),
             states: RwLock::new(States::default()),
         }
     }
@@ -116,6 +119,17 @@ impl PublishedState {
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.states.read().revision
+    }
+
+    /// Returns when the store was last found to be a copy, which may lack earlier uses of keys. Zero if it never was.
+    #[must_use]
+    pub fn uses_lost_before(&self) -> Timestamp {
+        Timestamp::from_millis(self.uses_lost_before_ms.load(Ordering::Acquire))
+    }
+
+    /// Moves [`Self::uses_lost_before`] forward.
+    pub fn distrust_uses_before(&self, time: Timestamp) {
+        self.uses_lost_before_ms.fetch_max(time.millis(), Ordering::AcqRel);
     }
 
     /// Returns whether this Region has yet to compare its store with the control log.

@@ -4,6 +4,7 @@
 //! decision counts only if no policy tests a fact that the record lacks.
 
 mod caller;
+mod renewal;
 
 pub use caller::KnownCallers;
 
@@ -35,9 +36,9 @@ pub enum ReplayResult {
     Served,
     /// The answer depends on this, which the records lack.
     MissingFact(String),
-    /// The user, role or access key is deleted or disabled in all Regions.
+    /// The user or role is deleted or disabled in all Regions.
     CallerGone,
-    /// This Region's files lack the principal or the token issuer.
+    /// This Region's files lack the principal or the token issuer, or a trust policy excludes this Region.
     UnknownCaller,
     /// This Region lacks the key.
     NoKey,

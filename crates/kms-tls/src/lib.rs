@@ -7,6 +7,7 @@ pub mod pki;
 mod channel;
 mod credentials;
 mod dial;
+mod file_versions;
 mod identity;
 mod named_clients;
 mod revocation;
@@ -26,6 +27,7 @@ pub use channel::{
 };
 pub use credentials::{Credentials, TlsFiles};
 pub use dial::first_to_answer;
+pub use file_versions::FileVersions;
 pub use identity::{IdentityError, PeerIdentity, Presented};
 pub use named_clients::NamedClients;
 pub use revocation::{Revocable, Revocations};

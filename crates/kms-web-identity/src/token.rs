@@ -23,7 +23,7 @@ const KEY_ID_SHOWN_MAX: usize = 64;
 /// Longest subject, in characters (`webIdentitySubjectType` of the API model).
 const SUBJECT_LENGTH_MAX: usize = 255;
 
-/// The claims of a verified token. Only [`TokenIssuers::verify`] creates one.
+/// The claims of a verified token. A request gets one only from [`TokenIssuers::verify`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebIdentity {
     provider: String,
@@ -253,6 +253,25 @@ fn judge(
 }
 
 impl WebIdentity {
+    /// Returns the part of a token that an audit record has, for a replay. It must never authenticate a request.
+    #[must_use]
+    pub fn of_record(provider: &str, subject: &str, audience: &str) -> Self {
+        let claims = [("sub", subject), ("aud", audience)];
+        Self {
+            provider: provider.to_owned(),
+            subject: subject.to_owned(),
+            audience: audience.to_owned(),
+            methods: Vec::new(),
+            tags: BTreeMap::new(),
+            transitive_tag_keys: Vec::new(),
+            source_identity: None,
+            roles: None,
+            session_name: None,
+            session_seconds: None,
+            claims: claims.into_iter().map(|(name, value)| (name.to_owned(), vec![value.to_owned()])).collect(),
+        }
+    }
+
     /// Returns the provider's name in ARNs and condition keys: the issuer's URL without `https://`.
     #[must_use]
     pub fn provider(&self) -> &str {

@@ -13,13 +13,13 @@ mod console;
 mod describe;
 mod dev;
 mod drill;
-mod evidence;
 mod explain_access;
 mod health;
 mod identity;
 mod init;
 mod keys;
 mod kubernetes_plugin;
+mod names;
 mod node;
 mod node_directory;
 mod operator;
@@ -44,7 +44,7 @@ use crate::exit::{Exit, ExitOfProgram, Reported, exit_of};
 use crate::output;
 use clap::{Parser, Subcommand};
 use kms_types::with_causes;
-use runtime::{Runtime, runtime, server_runtime};
+use runtime::{runtime, server_runtime};
 use std::process::ExitCode;
 
 /// Key management service with the AWS KMS API, for keys in several Regions.

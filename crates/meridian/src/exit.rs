@@ -68,11 +68,6 @@ impl Failure {
         Self { exit, message: message.into() }
     }
 
-    /// Returns the exit code.
-    pub(crate) const fn exit(&self) -> Exit {
-        self.exit
-    }
-
     /// Creates a failure for a wrong command line.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)

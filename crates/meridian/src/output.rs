@@ -6,7 +6,7 @@ mod tables;
 
 pub(crate) use colour::alarm;
 pub(crate) use subject::{cluster_id, cluster_variable, set_cluster};
-pub(crate) use tables::{Fit, Layout, table, table_with_notes, table_with_sentences};
+pub(crate) use tables::{Fit, Layout, table, table_with_sentences};
 
 use clap::ValueEnum;
 use serde::Serialize;

@@ -17,6 +17,9 @@ resource "aws_kms_external_key" "primary" {
   key_material_base64     = var.material
   enabled                 = true
   deletion_window_in_days = 7
+
+  # Otherwise an apply would undo `meridian keys disable --everywhere`.
+  lifecycle { ignore_changes = [enabled] }
 }
 
 resource "aws_kms_replica_external_key" "eu" {
@@ -25,6 +28,8 @@ resource "aws_kms_replica_external_key" "eu" {
   key_material_base64     = var.material
   enabled                 = true
   deletion_window_in_days = 7
+
+  lifecycle { ignore_changes = [enabled] }
 }
 
 output "key_id" {

@@ -106,7 +106,10 @@ def the_console_names_the_application_that_would_stop() -> None:
     browser.open(f"{it.console.base}readiness")
     browser.shows("#callers", "role/Billing")
     browser.shows("#causes", f"Its grant exists only in {US}.")
-    browser.shows("#causes code", f"meridian keys sync alias/orders --from {US}")
+    browser.shows("#causes code", f"--from {US} --to {EU},{AP} --only grants")
+
+    browser.open(it.console.base)
+    browser.shows("#attention", "The last forecast for the loss of a Region")
 
 
 @claim

@@ -41,7 +41,7 @@ impl Relay {
 
         let mut uses = self.uses.lock();
         if !is_served {
-            uses.doubt(work);
+            uses.doubt(work, Instant::now());
         }
         let had_room = uses.last_overflow.is_none();
         let is_new = is_use && uses.record(work, is_served, Instant::now());
@@ -69,20 +69,29 @@ impl Relay {
             let finding = self.check(&request, region).boxed().await;
             self.uses.lock().checked(&request, region, finding, began..Instant::now());
             self.review_one(request.home, &request.usage);
+            if region != request.home {
+                // Home's check may be due now, and a short program ends soon.
+                self.regions[request.home].check_wanted.notify_one();
+            }
             sleep(PAUSE).await;
         }
     }
 
-    /// Returns `None` if the request cannot be checked, because its session has ended or its key stays at home.
+    /// Returns `None` if the request cannot be checked, because its session has ended.
     async fn check(&self, request: &Rehearsal, region: usize) -> Option<Finding> {
         let known = self.keychain.credentials().find(&request.access_key, crate::now())?;
         let work = request.begin(known.secret)?;
-        let is_bound = work.call.bound_by_key(&work.home_name, &self.knowledge.lock().aliases).is_some();
-        if is_bound && region != work.home {
-            return None;
+        if let Some(cause) = self.reason_to_skip(&work, region) {
+            if region == work.home {
+                self.principal(&work, region).await;
+            }
+            return Some(Finding::Passes(cause));
         }
 
-        let outcome = self.attempt(&work, region).await;
+        let mut outcome = self.attempt(&work, region).await;
+        if Self::may_lack_key(&work, region, &outcome) {
+            outcome = self.examine_denial(&work, region, outcome).await;
+        }
         if outcome.reply == Reply::Served && region == work.home {
             self.principal(&work, region).await;
         }
@@ -99,10 +108,18 @@ impl Relay {
         })
     }
 
-    /// Logs what changes without a check, such as the health of a Region, and forgets old uses.
+    /// Returns why a Region gets no dry run. Other Regions still get that of a key without replicas, to find a new one.
+    fn reason_to_skip(&self, work: &Work, region: usize) -> Option<Cause> {
+        let bound = work.call.bound_by_key(&work.home_name, &self.knowledge.lock().aliases);
+        let has_fallback = (0..self.regions.len()).any(|other| other != work.home && self.lack(work, other).is_none());
+        bound.or_else(|| (region == work.home && !has_fallback).then_some(Cause::NoOtherRegion))
+    }
+
+    /// Logs what changes without a check, such as the health of a Region. Begins the rounds of idle uses, and forgets old ones.
     pub(crate) async fn review_uses(&self) -> Infallible {
         loop {
             sleep(REVIEW_PAUSE).await;
+            self.uses.lock().check_idle(Instant::now());
             self.status();
         }
     }
@@ -147,12 +164,13 @@ impl Relay {
         let prospects = seen.samples.iter_mut().map(|sample| {
             let prospect = self.prospect(sample);
             sample.is_replaceable = matches!(prospect, Prospect::FailsOver(_)) || prospect.is_refused_at_home();
+            sample.stops = matches!(prospect, Prospect::Stops(_)) && !sample.is_replaceable;
             prospect
         });
         let (regions, cause) = match prospects.reduce(Prospect::and) {
             Some(Prospect::FailsOver(regions)) => (regions, None),
             Some(Prospect::Stops(cause)) => (Vec::new(), Some(cause)),
-            Some(Prospect::Unchecked) | None => (Vec::new(), seen.logged.clone()),
+            Some(Prospect::Unchecked | Prospect::Queued) | None => (Vec::new(), seen.logged.clone()),
         };
 
         let principal =
@@ -186,6 +204,9 @@ impl Relay {
         if let Some(cause) = knowledge.obstacle(request.into()).or_else(|| sample.unsigned.clone()) {
             return Prospect::Stops(cause);
         }
+        if sample.is_queued() {
+            return Prospect::Queued;
+        }
 
         let lack = |region: usize| knowledge.lack(request.into(), self.regions[region].name());
         let finding = |index: usize| {
@@ -202,7 +223,7 @@ impl Relay {
         others.sort_by_key(|region| lack(*region).is_some());
 
         // A Region without the key denies a caller who has only a grant. The other answers show whether it has the key.
-        let is_awaited = |(region, check): (&Region, &Check)| check.finding.is_none() && !region.is_avoided();
+        let is_awaited = |(region, check): (&Region, &Check)| check.is_awaited() && !region.is_avoided();
         if self.regions.iter().zip(&sample.checks).any(is_awaited) {
             return Prospect::Unchecked;
         }

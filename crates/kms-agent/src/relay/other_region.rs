@@ -38,6 +38,9 @@ impl Relay {
             work.was_missing.store(true, Ordering::Relaxed);
             return Outcome::other_key(self.missing(work, region));
         }
+        if outcome.meaning == Meaning::KeyUnusable && self.has_foreign_alias(work, &outcome) {
+            return Outcome::other_key(self.missing(work, region));
+        }
         if !matches!(outcome.reply, Reply::Served | Reply::Invalid) {
             return outcome;
         }
@@ -68,9 +71,14 @@ impl Relay {
         }
     }
 
+    /// Sends a request of the agent with the credentials of a call.
+    pub(super) async fn rehearse(&self, work: &Work, region: usize, request: Rehearsal) -> Option<Outcome> {
+        let request = request.begin(work.secret.clone().ok()??)?;
+        Some(self.ask(&request, region, None).await)
+    }
+
     async fn look_up(&self, work: &Work, region: usize, lookup: Rehearsal) -> Option<Answer> {
-        let lookup = lookup.begin(work.secret.clone().ok()??)?;
-        self.ask(&lookup, region, None).await.answer
+        self.rehearse(work, region, lookup).await?.answer
     }
 
     /// Returns the ARN of a request's principal, and asks a Region for it the first time.
@@ -110,8 +118,8 @@ impl Relay {
         }
     }
 
-    /// Explains a `NotFoundException`.
-    fn missing(&self, work: &Work, region: usize) -> Cause {
+    /// Explains why a Region does not find a key of a call.
+    pub(super) fn missing(&self, work: &Work, region: usize) -> Cause {
         if let Some(cause) = self.lack(work, region) {
             return cause;
         }
@@ -120,6 +128,16 @@ impl Relay {
             Some(alias) => Cause::AliasDiffers { alias: alias.name(), home: work.home_name.to_string(), region },
             None => Cause::NotInRegion { key: work.usage.keys.last().cloned().unwrap_or_default(), region },
         }
+    }
+
+    /// Returns whether an alias of a call has named a key that home lacks. That key's state is no refusal of home's key.
+    fn has_foreign_alias(&self, work: &Work, outcome: &Outcome) -> bool {
+        // With two keys, an error does not say which one is unusable.
+        let [named] = work.call.keys.as_slice() else { return false };
+        let Some(Some(used)) = outcome.used_keys(work).into_iter().next() else { return false };
+
+        let is_alias = named.alias(&work.home_name).is_some() && !named.is_source;
+        is_alias && self.knowledge.lock().key(&used.key_id).is_some_and(|key| !key.regions.contains(&work.home_name))
     }
 
     /// Checks that a Region has used the keys that home would use.

@@ -9,6 +9,18 @@ use std::io;
 
 /// Bytes that are copied at once.
 const CHUNK: usize = 256 * 1024;
+/// Bytes after which a copy is synced. One long sync on a slow share would look like a share that hangs.
+const SYNC_BYTES: u64 = 8 * 1024 * 1024;
+
+/// What a folder has under the names of a piece.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    Absent,
+    /// The same records.
+    Same,
+    /// Other records, such as those of the Region's former log.
+    Other,
+}
 
 /// Copies a piece with its summary. Stops soon after `continues` returns `false`.
 pub(super) fn copy_piece(
@@ -17,7 +29,11 @@ pub(super) fn copy_piece(
     to: &dyn Volume,
     continues: &dyn Fn() -> bool,
 ) -> Result<(), ArchiveError> {
-    check_not_occupied(files, piece, to)?;
+    if presence(files, piece, to).map_err(ArchiveError::failed("compare a closed piece with its copy"))?
+        == Presence::Other
+    {
+        return Err(ArchiveError::Occupied(files.name(piece)));
+    }
 
     // The summary comes last, so that the archive never has one without its records.
     for name in names::all_files(files.log().region(), piece).iter().rev() {
@@ -33,41 +49,57 @@ pub(super) fn copy_piece(
     Ok(())
 }
 
-/// Fails if the archive has other records under any name of this piece, such as those of the Region's former log.
-fn check_not_occupied(files: &LogFiles, piece: Piece, to: &dyn Volume) -> Result<(), ArchiveError> {
+/// Compares a piece with the files that have its names in a folder.
+pub(super) fn presence(files: &LogFiles, piece: Piece, to: &dyn Volume) -> io::Result<Presence> {
+    let mut presence = Presence::Absent;
     for codec in [None].into_iter().chain(Codec::ALL.map(Some)) {
         let name = match codec {
             Some(codec) => compressed_file(files.log().region(), piece, codec),
             None => files.name(piece),
         };
-        let is_occupied = has_other_records(files, piece, to, &name, codec);
-        if is_occupied.map_err(ArchiveError::failed("compare a closed piece with its copy"))? {
-            return Err(ArchiveError::Occupied(name));
+        let Some(theirs) = unless_missing(to.open(&name))? else { continue };
+        if has_other_records(files, piece, to, theirs, &name, codec)? {
+            return Ok(Presence::Other);
+        }
+        presence = Presence::Same;
+    }
+    Ok(presence)
+}
+
+/// Returns whether all files of a piece have the same records. Readers open only one of them.
+pub(crate) fn have_same_records(files: &LogFiles, piece: Piece) -> io::Result<bool> {
+    let Some(folder) = files.folder_with_several_files(piece) else { return Ok(true) };
+    for codec in Codec::ALL {
+        let name = compressed_file(folder.log().region(), piece, codec);
+        let Some(other) = unless_missing(Content::compressed(folder.volume(), &name, codec))? else { continue };
+        if !has_content(folder, piece, other)? {
+            return Ok(false);
         }
     }
-    Ok(())
+    Ok(true)
+}
+
+fn has_content(files: &LogFiles, piece: Piece, other: Content) -> io::Result<bool> {
+    let mut other = other.starting_at(piece.start);
+    let mut own = files.open(piece)?;
+    are_equal(piece.start, &mut |buffer, at| own.read_at(buffer, at), &mut |buffer, at| other.read_at(buffer, at))
 }
 
 fn has_other_records(
     files: &LogFiles,
     piece: Piece,
     to: &dyn Volume,
+    theirs: Box<dyn VolumeFile>,
     name: &str,
     codec: Option<Codec>,
 ) -> io::Result<bool> {
-    let Some(theirs) = unless_missing(to.open(name))? else { return Ok(false) };
     if let Some(ours) = unless_missing(files.volume().open(name))? {
         return Ok(!are_equal_files(&*ours, &*theirs)?);
     }
 
     // An interrupted call may have copied the piece before it was compressed.
     let theirs = codec.map_or(Ok(Content::plain(theirs)), |codec| Content::compressed(to, name, codec));
-    let are_equal = theirs.and_then(|theirs| {
-        let mut theirs = theirs.starting_at(piece.start);
-        let mut ours = files.open(piece)?;
-        are_equal(piece.start, &mut |buffer, at| ours.read_at(buffer, at), &mut |buffer, at| theirs.read_at(buffer, at))
-    });
-    match are_equal {
+    match theirs.and_then(|theirs| has_content(files, piece, theirs)) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(true),
         other => other.map(|are_equal| !are_equal),
     }
@@ -86,10 +118,16 @@ fn copy_file(from: &dyn VolumeFile, copy: &mut dyn VolumeFile, continues: &dyn F
         }
         copy.write_at(chunk.get(..read).unwrap_or_default(), offset)?;
         offset += length(read);
+        if offset.is_multiple_of(SYNC_BYTES) {
+            copy.sync()?;
+        }
     }
     copy.sync()?;
 
-    if !are_equal_files(from, copy)? {
+    let read_copy = &mut |buffer: &mut [u8], at| {
+        if continues() { copy.read_at(buffer, at) } else { Err(io::ErrorKind::Interrupted.into()) }
+    };
+    if !are_equal(0, &mut |buffer, at| from.read_at(buffer, at), read_copy)? {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the copy differs"));
     }
     Ok(())

@@ -3,18 +3,20 @@
 
 use super::copying::copy_piece;
 use super::notes_file::{add_notes, keep_space_for_notes};
-use super::{ArchiveNote, ArchivedDay, ArchivedPieces, PLACE_BYTES_MAX, Retention, SignedArchiveNote};
+use super::target::{Takes, Target};
+use super::{ArchiveNote, ArchivePlace, ArchivedDay, ArchivedPieces, PLACE_BYTES_MAX, Retention, SignedArchiveNote};
 use crate::chain::SealedLine;
 use crate::compression::{NoKeys, PART_SUFFIX};
 use crate::event::{RawEvent, may_contain};
 use crate::log_files::{names, unless_missing};
 use crate::verify::Verification;
-use crate::{APPLY_CONTROL_CHANGE, Day, Evidence, LogFiles, Piece, SignerError, Volume};
+use crate::{APPLY_CONTROL_CHANGE, Day, Evidence, LogFiles, Piece, SignerError, Uuid};
 use kms_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::ops::ControlFlow;
+use std::sync::{Mutex, PoisonError};
 
 /// Most old pieces that are removed together. Their space is free only after the last one was copied.
 const OLD_PIECES_AT_ONCE: usize = 16;
@@ -25,18 +27,31 @@ pub enum ArchiveError {
     /// Another thread works on the files of closed pieces.
     #[error("closed pieces of the log are being compressed or archived; try again later")]
     Busy,
+    /// A removal waits for the same archive, and makes no progress.
+    #[error("the folder does not answer")]
+    Stalled,
     /// The caller disconnected, or the node stops.
     #[error("the archiving was stopped")]
     Stopped,
     /// The path is too long for a note.
-    #[error("the name of the folder has {0} bytes, and the limit is {PLACE_BYTES_MAX} bytes")]
+    #[error(
+        "the name of the folder has {0} bytes, and a note can name at most {PLACE_BYTES_MAX} with the folders below it"
+    )]
     LongPlace(usize),
     /// The archive is the log's own directory.
     #[error("the folder is the one of the audit log itself")]
     SameFolder,
     /// The archive has a different file with the same name.
-    #[error("the folder already has a different file {0}")]
+    #[error(
+        "the folder already has other records as {0}. After `meridian upgrade finish`, each log gets a folder of its own"
+    )]
     Occupied(String),
+    /// The archive may be an empty mount point. This names the folder that would show that it is the right one.
+    #[error(
+        "the folder has no earlier records of this Region, as when its share is not mounted. Mount the share. If the folder \
+         is right as it is, create the directory {0} for the same user"
+    )]
+    Emptied(String),
     /// The note cannot be signed.
     #[error(transparent)]
     Signer(#[from] SignerError),
@@ -61,12 +76,7 @@ impl ArchiveError {
 #[derive(Clone, Copy, Debug)]
 pub enum Destination<'a> {
     /// They are moved to a directory.
-    Archive {
-        /// The directory.
-        to: &'a dyn Volume,
-        /// Its path, for the note.
-        place: &'a str,
-    },
+    Archive(ArchivePlace<'a>),
     /// They are deleted.
     Expiry,
 }
@@ -78,6 +88,8 @@ pub struct Moved {
     pub signed: SignedArchiveNote,
     /// Sequence number of the first record of this removal.
     pub first: u64,
+    /// The day of that record.
+    pub first_day: Day,
 }
 
 /// One removal.
@@ -92,6 +104,10 @@ pub(crate) struct Move<'a> {
     pub(crate) continues: &'a dyn Fn() -> bool,
     /// Called after each day that was copied.
     pub(crate) copied: &'a dyn Fn(Day),
+    /// Draws the random part of a new folder's name.
+    pub(crate) draw: &'a dyn Fn() -> Uuid,
+    /// Held while the removal changes the log's own directory.
+    pub(crate) own_directory: &'a Mutex<()>,
 }
 
 /// Removes the pieces of one log, and remembers what keeps later removals small and quick.
@@ -100,6 +116,8 @@ pub(crate) struct Remover {
     /// The latest note. The next one includes it if both are of the same day, so that the notes grow by the day and not
     /// by the piece. A note from the disk is never included, because signing it again would authenticate a forged one.
     last_note: Option<SignedArchiveNote>,
+    /// The name of the archive's folder that this process has created last.
+    folder: Option<String>,
     /// The stored bytes of compressed pieces, which do not change.
     sizes: BTreeMap<Piece, u64>,
     /// Damaged pieces that no note can describe. They stay, and must not keep later pieces from being removed.
@@ -114,7 +132,7 @@ impl fmt::Debug for Remover {
 
 impl Remover {
     /// Returns the stored bytes of each piece.
-    pub(crate) fn sizes(&mut self, files: &LogFiles) -> io::Result<Vec<(Piece, u64)>> {
+    pub(crate) fn sizes(&mut self, files: &LogFiles) -> io::Result<Vec<u64>> {
         let mut sizes = Vec::new();
         for &piece in files.pieces() {
             let bytes = match self.sizes.get(&piece) {
@@ -126,7 +144,7 @@ impl Remover {
 
         let is_final = |(piece, _): &(Piece, u64)| !files.is_plain(*piece) && files.has_summary(*piece);
         self.sizes = sizes.iter().copied().filter(is_final).collect();
-        Ok(sizes)
+        Ok(sizes.into_iter().map(|(_, bytes)| bytes).collect())
     }
 
     /// Returns the next pieces before `open` that are beyond the limits.
@@ -137,7 +155,10 @@ impl Remover {
         retention: Retention,
         now: Timestamp,
     ) -> io::Result<Vec<Piece>> {
-        let count = retention.count_old(&self.sizes(files)?, files.volume().free()?, now);
+        let mut count = retention.count_too_many(&self.sizes(files)?, files.volume().free()?);
+        if let Some(first_day) = retention.first_day(now) {
+            count = count.max(files.count_before(files.pieces(), first_day, Day::of(now))?);
+        }
         let old: Vec<Piece> = files.pieces().iter().copied().take(count).filter(|piece| *piece < open).collect();
         Ok(self.first_batch(&old))
     }
@@ -147,40 +168,77 @@ impl Remover {
         old.iter().copied().filter(|piece| !self.without_records.contains(piece)).take(OLD_PIECES_AT_ONCE).collect()
     }
 
-    /// Removes closed pieces, oldest first. Returns `None` if none of them has a record.
+    /// Removes the first of some closed pieces: as many as go into one folder. Returns `None` if none of them has a record.
     pub(crate) fn remove(&mut self, job: Move<'_>, pieces: &[Piece]) -> Result<Option<Moved>, ArchiveError> {
-        let place = job.check_place()?;
+        let notes = job.files.notes().map_err(ArchiveError::failed("read the notes of removed pieces"))?;
+        if let Destination::Archive(archive) = job.destination {
+            archive.check(job.files, &notes)?;
+        }
+
+        let mut target: Option<Target> = None;
         let mut days: Vec<ArchivedDay> = Vec::new();
         let mut removable = Vec::new();
-        for of_day in pieces.chunk_by(|one, next| one.day == next.day) {
-            for &piece in of_day {
-                if let Some(archived) = job.describe(piece)? {
-                    if let Destination::Archive { to, .. } = job.destination {
-                        copy_piece(job.files, piece, to, job.continues)?;
-                    }
-                    add(&mut days, archived);
-                } else if !job.is_empty(piece) {
+        for (index, &piece) in pieces.iter().enumerate() {
+            let Some(archived) = job.describe(piece)? else {
+                if job.is_empty(piece) {
+                    removable.push(piece);
+                } else {
                     self.without_records.insert(piece);
-                    continue;
                 }
-                removable.push(piece);
+                continue;
+            };
+
+            if let Destination::Archive(archive) = job.destination {
+                let target = match &mut target {
+                    Some(target) if takes_more(target, &days, &archived) => target,
+                    Some(_) => break,
+                    None => {
+                        let chosen = archive.target(job.files, &notes, &archived, &mut self.folder, job.draw);
+                        target.insert(chosen.map_err(ArchiveError::failed("prepare a folder in the archive"))?)
+                    }
+                };
+                self.copy(job, piece, target)?;
             }
-            if let Some(archived) = days.last().filter(|archived| of_day.contains(&archived.last_piece())) {
-                (job.copied)(archived.day);
+
+            add(&mut days, archived);
+            removable.push(piece);
+            if pieces.get(index + 1).is_none_or(|next| next.day != piece.day) {
+                (job.copied)(piece.day);
             }
         }
 
-        let moved = if days.is_empty() { None } else { Some(self.write_note(job, place, days)?) };
-        job.delete(&removable).map_err(ArchiveError::failed("remove a piece from the log's directory"))?;
-        Ok(moved)
+        let note = if days.is_empty() { None } else { Some(self.sign_note(job, target.as_ref(), &notes, days)?) };
+        job.finish(note.as_ref(), &removable)?;
+        self.last_note = note.as_ref().map(|note| note.moved.signed.clone());
+        Ok(note.map(|note| note.moved))
     }
 
-    /// Has the note signed, and stores it in the archive and beside the log.
-    fn write_note(&mut self, job: Move<'_>, place: &str, days: Vec<ArchivedDay>) -> Result<Moved, ArchiveError> {
+    fn copy(&mut self, job: Move<'_>, piece: Piece, target: &Target) -> Result<(), ArchiveError> {
+        if target.takes == Takes::Nothing {
+            return Ok(());
+        }
+        let copied = copy_piece(job.files, piece, &*target.folder, job.continues);
+        // Another chain has written into this folder, as after a snapshot with memory. The next attempt begins a new one.
+        if matches!(copied, Err(ArchiveError::Occupied(_))) {
+            self.folder = None;
+        }
+        copied
+    }
+
+    /// Has the note signed, and stores it in the archive. The archive gets the log's earlier `notes` too, so that it shows
+    /// where all earlier records have gone.
+    fn sign_note(
+        &mut self,
+        job: Move<'_>,
+        target: Option<&Target>,
+        notes: &[SignedArchiveNote],
+        days: Vec<ArchivedDay>,
+    ) -> Result<NewNote, ArchiveError> {
         let files = job.files;
-        let first = days.first().map_or(0, |day| day.first);
-        let is_continued = |earlier: &SignedArchiveNote| match (earlier.note.days.as_slice(), days.first()) {
-            ([only], Some(next)) => earlier.note.place == place && continues(only, next),
+        let place = target.map_or("", |target| target.place.as_str());
+        let Some(&first) = days.first() else { return Err(ArchiveError::Stopped) };
+        let is_continued = |earlier: &SignedArchiveNote| match earlier.note.days.as_slice() {
+            [only] => earlier.note.place == place && continues(only, &first),
             _ => false,
         };
         let included = self.last_note.take().filter(is_continued);
@@ -197,28 +255,34 @@ impl Remover {
             mirror_signer: None,
         })?;
 
-        let mut notes = files.notes().map_err(ArchiveError::failed("read the notes of removed pieces"))?;
-        notes.push(signed.clone());
-        let store = |volume: &dyn Volume| {
-            let added = add_notes(volume, files.log(), files.keeper(), &notes, included.as_ref());
-            added.map_err(ArchiveError::failed("write the note of removed pieces"))
-        };
-        // The archive gets the earlier notes too, so that it can be verified alone.
-        if let Destination::Archive { to, .. } = job.destination {
-            store(to)?;
+        if let Some(target) = target.filter(|target| target.takes != Takes::Nothing) {
+            let all = [notes, std::slice::from_ref(&signed)].concat();
+            let added = add_notes(&*target.folder, files.log(), files.keeper(), &all, included.as_ref());
+            added.map_err(ArchiveError::failed("write the note of removed pieces"))?;
         }
-        store(files.volume())?;
+        Ok(NewNote { moved: Moved { signed, first: first.first, first_day: first.day }, included })
+    }
+}
 
-        self.last_note = Some(signed.clone());
-        Ok(Moved { signed, first })
+/// A signed note that the log's directory has yet to get.
+struct NewNote {
+    moved: Moved,
+    /// The earlier note that it replaces.
+    included: Option<SignedArchiveNote>,
+}
+
+/// Returns whether a folder that has received `days` takes the next piece too.
+fn takes_more(target: &Target, days: &[ArchivedDay], next: &ArchivedDay) -> bool {
+    match target.takes {
+        Takes::All => true,
+        Takes::Chain => days.last().is_some_and(|last| last.is_continued_by(next)),
+        Takes::Note | Takes::Nothing => false,
     }
 }
 
 /// Returns whether some pieces directly follow others of the same day.
 fn continues(earlier: &ArchivedDay, next: &ArchivedDay) -> bool {
-    earlier.day == next.day
-        && earlier.last.sequence.checked_add(1) == Some(next.first)
-        && earlier.last.hash == next.previous
+    earlier.day == next.day && earlier.is_continued_by(next)
 }
 
 /// Adds pieces to the days of a note. After a gap they get an entry of their own, so that verification still finds it.
@@ -235,26 +299,22 @@ fn add(days: &mut Vec<ArchivedDay>, mut next: ArchivedDay) {
     earlier.findings += next.findings;
 }
 
-impl<'a> Move<'a> {
-    /// Returns the place for the note. Refuses the log's own directory under any path: each file would count as its own
-    /// copy, and would then be removed.
-    fn check_place(self) -> Result<&'a str, ArchiveError> {
-        let Destination::Archive { to, place } = self.destination else { return Ok("") };
-        if place.len() > PLACE_BYTES_MAX {
-            return Err(ArchiveError::LongPlace(place.len()));
+impl Move<'_> {
+    /// Stores the note beside the log, and deletes the pieces.
+    fn finish(self, note: Option<&NewNote>, pieces: &[Piece]) -> Result<(), ArchiveError> {
+        let _own_directory = self.own_directory.lock().unwrap_or_else(PoisonError::into_inner);
+        // Another removal may have taken over while this one waited for its archive.
+        if !(self.continues)() {
+            return Err(ArchiveError::Stopped);
         }
 
-        let from = self.files.volume();
-        let probe = format!("audit-{}.probe", self.files.log().region());
-        from.remove(&probe).map_err(ArchiveError::failed("write into the log's directory"))?;
-        to.open_or_create(&probe).map_err(ArchiveError::failed("write into the folder"))?;
-        let seen = unless_missing(from.open(&probe));
-        to.remove(&probe).map_err(ArchiveError::failed("write into the folder"))?;
-
-        match seen.map_err(ArchiveError::failed("read the log's directory"))? {
-            Some(_) => Err(ArchiveError::SameFolder),
-            None => Ok(place),
+        if let Some(NewNote { moved, included }) = note {
+            let files = self.files;
+            let signed = std::slice::from_ref(&moved.signed);
+            let added = add_notes(files.volume(), files.log(), files.keeper(), signed, included.as_ref());
+            added.map_err(ArchiveError::failed("write the note of removed pieces"))?;
         }
+        self.delete(pieces).map_err(ArchiveError::failed("remove a piece from the log's directory"))
     }
 
     /// Reads a piece and describes it for the note; `None` if it has no record.

@@ -1,6 +1,6 @@
 //! Which pieces of a log are old. No I/O and no clock.
 
-use crate::{Day, Piece};
+use crate::Day;
 use kms_types::Timestamp;
 
 const DAY_MILLIS: u64 = 86_400_000;
@@ -28,27 +28,31 @@ impl Retention {
         of_limit.min(free / PIECES_IN_FREE_SPACE).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX)
     }
 
-    /// Returns how many of the oldest pieces are beyond the limits. `sizes` has the stored bytes of every piece in
+    /// Returns how many of the oldest pieces are beyond the limit of bytes. `sizes` has the stored bytes of every piece in
     /// order, and `free` the space that the log could still use.
-    pub(crate) fn count_old(self, sizes: &[(Piece, u64)], free: u64, now: Timestamp) -> usize {
-        let mut total: u64 = sizes.iter().map(|(_, bytes)| bytes).sum();
+    pub(crate) fn count_too_many(self, sizes: &[u64], free: u64) -> usize {
+        let mut total: u64 = sizes.iter().sum();
         let bytes_max = match self {
             Self { keep_bytes: Some(bytes), .. } => bytes,
             Self { keep_days: Some(_), .. } => u64::MAX,
             Self { .. } => total.saturating_add(free) / 2,
         };
-        let kept_millis = self.keep_days.map_or(u64::MAX, |days| days.saturating_mul(DAY_MILLIS));
-        let first_day = Day::of(Timestamp::from_millis(now.millis().saturating_sub(kept_millis)));
 
         let mut count = 0;
-        for (piece, bytes) in sizes {
-            if total <= bytes_max && piece.day >= first_day {
+        for bytes in sizes {
+            if total <= bytes_max {
                 break;
             }
             total -= bytes;
             count += 1;
         }
         count
+    }
+
+    /// Returns the first day that stays; `None` without a limit of days.
+    pub(crate) fn first_day(self, now: Timestamp) -> Option<Day> {
+        let kept_millis = self.keep_days?.saturating_mul(DAY_MILLIS);
+        Some(Day::of(Timestamp::from_millis(now.millis().saturating_sub(kept_millis))))
     }
 }
 
@@ -57,25 +61,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_pieces_go_until_both_limits_hold() {
-        let day = |number: u64| Day::of(Timestamp::from_millis(number * DAY_MILLIS));
-        let sizes =
-            [(1, 0), (1, 7), (2, 0), (3, 0), (3, 9)].map(|(number, start)| (Piece { day: day(number), start }, 10));
-        let now = Timestamp::from_millis(3 * DAY_MILLIS + 5);
-
+    fn the_oldest_pieces_go_until_the_limit_of_bytes_holds() {
         for (keep_bytes, keep_days, free, old) in [
             (Some(50), None, 0, 0),
             (Some(49), None, 0, 1),
-            (None, Some(2), 0, 0),
-            (None, Some(1), 0, 2),
-            (None, Some(0), 0, 3),
+            (None, Some(0), 0, 0),
             (Some(10), Some(1), 0, 4),
             (None, None, 50, 0),
             (None, None, 10, 2),
         ] {
             let retention = Retention { keep_bytes, keep_days };
-            assert_eq!(retention.count_old(&sizes, free, now), old, "{retention:?} with {free} free");
+            assert_eq!(retention.count_too_many(&[10; 5], free), old, "{retention:?} with {free} free");
         }
+    }
+
+    #[test]
+    fn today_and_the_days_before_it_stay() {
+        let day = |number: u64| Day::of(Timestamp::from_millis(number * DAY_MILLIS));
+        let first_day =
+            |keep_days| Retention { keep_bytes: None, keep_days }.first_day(Timestamp::from_millis(3 * DAY_MILLIS + 5));
+        assert_eq!([None, Some(0), Some(2), Some(9)].map(first_day), [None, Some(day(3)), Some(day(1)), Some(day(0))]);
     }
 
     #[test]

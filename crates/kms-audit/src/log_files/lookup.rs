@@ -11,9 +11,14 @@ impl LogFiles {
     /// # Errors
     /// When a file cannot be read.
     pub fn record(&self, sequence: u64) -> io::Result<Option<Head>> {
-        let Some((piece, offset)) = self.shortly_before(sequence)? else { return Ok(None) };
+        let Some(piece) = self.piece_with(sequence)? else { return Ok(None) };
+        self.record_in(piece, sequence)
+    }
+
+    /// The same within one piece.
+    pub(super) fn record_in(&self, piece: Piece, sequence: u64) -> io::Result<Option<Head>> {
         let chain = Chain::new(self.log().clone());
-        let mut lines = self.lines(piece, offset)?;
+        let mut lines = self.lines(piece, self.shortly_before(piece, sequence)?)?;
         while let Some(line) = lines.next_line()? {
             let Some(read) = SealedLine::parse(line.bytes) else { continue };
             if read.sequence >= sequence {
@@ -29,7 +34,8 @@ impl LogFiles {
     /// # Errors
     /// When a file cannot be read.
     pub fn position_after(&self, sequence: u64) -> io::Result<Option<Cursor>> {
-        let Some((piece, offset)) = self.shortly_before(sequence)? else { return Ok(None) };
+        let Some(piece) = self.piece_with(sequence)? else { return Ok(None) };
+        let offset = self.shortly_before(piece, sequence)?;
         let mut position = Cursor { day: piece.day, offset };
         let mut lines = self.lines(piece, offset)?;
         while let Some(line) = lines.next_line()?.filter(|line| line.kind != LineKind::Unfinished) {
@@ -45,9 +51,7 @@ impl LogFiles {
     }
 
     /// Returns the start of a line, at most one block before the place of the record with a sequence number.
-    fn shortly_before(&self, sequence: u64) -> io::Result<Option<(Piece, u64)>> {
-        let Some(piece) = self.piece_with(sequence)? else { return Ok(None) };
-
+    fn shortly_before(&self, piece: Piece, sequence: u64) -> io::Result<u64> {
         let mut from = piece.start;
         let mut to = self.open(piece)?.end()?;
         while to.saturating_sub(from) > BLOCK {
@@ -57,7 +61,7 @@ impl LogFiles {
                 Some(_) | None => to = middle,
             }
         }
-        Ok(Some((piece, from)))
+        Ok(from)
     }
 
     /// Returns the last piece that begins with a record up to a sequence number.

@@ -89,6 +89,17 @@ pub(super) fn parse(region: &RegionName, name: &str) -> Option<(Piece, Kind)> {
     None
 }
 
+/// Returns the Region whose piece, head or notes a file has; `None` for any other file.
+pub(crate) fn region_of(name: &str) -> Option<RegionName> {
+    if let Some((region, _)) = Piece::of_file(name) {
+        return Some(region);
+    }
+    let (region, _) = name.strip_prefix(PREFIX)?.split_once('.')?;
+    let region = RegionName::parse(region).ok()?;
+    let names = [head_file(&region), notes_file(&region, Keeper::Region), notes_file(&region, Keeper::Mirror)];
+    names.iter().any(|known| known == name).then_some(region)
+}
+
 /// Returns the name of the plain file of a piece.
 pub(crate) fn plain_file(region: &RegionName, piece: Piece) -> String {
     format!("{PREFIX}{region}-{piece}{PLAIN_SUFFIX}")

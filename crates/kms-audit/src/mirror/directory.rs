@@ -1,11 +1,11 @@
 //! The folders of a mirror.
 
-use super::{Mirror, MirrorError, head_before};
-use crate::chain::SealedLine;
+use super::{Mirror, MirrorError};
+use crate::archive::Keeper;
+use crate::archive::layout::{CLUSTER_FILE, chain_folders, create_chain_folder};
 use crate::compression::write_durably;
 use crate::log_files::unless_missing;
-use crate::writer::head_note::HeadFile;
-use crate::{DiskVolume, Event, Filter, Head, LogFiles, LogName, Volume as _, VolumeFile, tail};
+use crate::{DiskVolume, LogFiles, LogName, Uuid, Volume as _, VolumeFile};
 use kms_types::{ClusterId, RegionName};
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -13,10 +13,8 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The file with the cluster's name.
-const CLUSTER_FILE: &str = "cluster";
 /// Most copies of one Region. Only a faulty Region breaks its chain so often.
-const FOLDERS_MAX: u16 = 9_999;
+const FOLDERS_MAX: u32 = 9_999;
 
 /// The directory of a mirror, locked by this process.
 #[derive(Debug)]
@@ -64,7 +62,7 @@ impl MirrorDirectory {
     /// # Errors
     /// When the end of the newest copy is damaged, or the file system fails.
     pub fn region(&self, region: &RegionName) -> Result<Mirror, MirrorError> {
-        Mirror::open(self.root.join(region.as_str()), LogName::new(self.cluster.clone(), region.clone()))
+        Mirror::open(self.root.clone(), LogName::new(self.cluster.clone(), region.clone()))
     }
 
     /// Lists the logs in the directory of a mirror, which may be running: by Region, and then oldest first.
@@ -77,8 +75,7 @@ impl MirrorDirectory {
         let names = DiskVolume::new(root.to_owned()).names()?;
         let mut regions: Vec<RegionName> = names.iter().filter_map(|name| RegionName::parse(name).ok()).collect();
         regions.sort();
-        let of_region =
-            |region: RegionName| logs_in(&root.join(region.as_str()), &LogName::new(cluster.clone(), region));
+        let of_region = |region: RegionName| logs_in(root, &LogName::new(cluster.clone(), region));
         Ok(regions.into_iter().map(of_region).collect::<io::Result<Vec<_>>>()?.concat())
     }
 
@@ -96,8 +93,11 @@ impl MirrorDirectory {
         let expected = format!("{}\n", self.cluster);
         match unless_missing(std::fs::read_to_string(archive.join(CLUSTER_FILE)))? {
             Some(found) if found == expected => Ok(()),
-            Some(found) => Err(io::Error::other(MirrorError::OtherCluster(found.trim_end().to_owned()))),
-            None => write_durably(&DiskVolume::for_group(archive.to_owned()), CLUSTER_FILE, |_, file| {
+            // A power cut can leave the file empty.
+            Some(found) if !found.is_empty() => {
+                Err(io::Error::other(MirrorError::OtherCluster(found.trim_end().to_owned())))
+            }
+            Some(_) | None => write_durably(&DiskVolume::for_group(archive.to_owned()), CLUSTER_FILE, |_, file| {
                 file.write_at(expected.as_bytes(), 0)?;
                 file.sync()
             }),
@@ -105,72 +105,27 @@ impl MirrorDirectory {
     }
 }
 
-impl MirroredLog {
-    /// Returns the head before the first record; `None` if there is no record.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
-    pub fn before(&self) -> io::Result<Option<Head>> {
-        for &piece in self.files.pieces() {
-            let Some(mut lines) = unless_missing(self.files.lines(piece, piece.start))? else { continue };
-            while let Some(line) = lines.next_line()? {
-                if let Some(record) = SealedLine::parse(line.bytes) {
-                    return Ok(Some(head_before(&record)));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the last record.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
-    pub fn last(&self) -> io::Result<Option<Event>> {
-        Ok(tail(&self.files, &Filter::default(), 1)?.pop().map(|found| found.event))
-    }
-
-    /// Returns the last record that the mirror is known to have stored.
-    ///
-    /// # Errors
-    /// When the head file cannot be read.
-    pub fn stored(&self) -> io::Result<Option<Head>> {
-        let note = HeadFile::peek(&DiskVolume::new(self.folder.clone()), self.files.log())?;
-        Ok(note.filter(|note| note.offset > 0).map(|note| note.head))
-    }
-}
-
-pub(super) fn logs_in(directory: &Path, log: &LogName) -> io::Result<Vec<MirroredLog>> {
-    let listed = folders(directory)?.into_iter().map(|(_, folder)| {
+/// Lists the copies of a log in the directory of a mirror, oldest first.
+pub(super) fn logs_in(root: &Path, log: &LogName) -> io::Result<Vec<MirroredLog>> {
+    let directory = root.join(log.region().as_str());
+    let listed = chain_folders(&DiskVolume::new(directory.clone()))?.into_iter().map(|(_, name)| {
+        let folder = directory.join(name);
         let files = LogFiles::of(Arc::new(DiskVolume::for_group(folder.clone())), log.clone())?;
-        Ok(MirroredLog { files: files.of_mirror(), folder })
+        Ok(MirroredLog { files: files.kept_by(Keeper::Mirror), folder })
     });
     listed.collect()
 }
 
-/// Lists the folders of a Region with their numbers, in ascending order.
-pub(super) fn folders(directory: &Path) -> io::Result<Vec<(u16, PathBuf)>> {
-    let names = match DiskVolume::new(directory.to_owned()).names() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        names => names?,
-    };
-    let mut folders: Vec<_> =
-        names.iter().filter_map(|name| Some((name.parse().ok()?, directory.join(name)))).collect();
-    folders.sort();
-    Ok(folders)
-}
-
-pub(super) fn create_next_folder(directory: &Path) -> io::Result<()> {
-    let last = folders(directory)?.pop().map_or(0, |(number, _)| number);
+pub(super) fn create_next_folder(root: &Path, region: &RegionName, random: Option<Uuid>) -> io::Result<()> {
+    let last = chain_folders(&DiskVolume::new(root.join(region.as_str())))?.pop().map_or(0, |(number, _)| number);
     if last >= FOLDERS_MAX {
         return Err(io::Error::other(format!("the Region has begun {FOLDERS_MAX} logs, which is the limit")));
     }
-    create_folder(directory)?;
-    create_folder(&directory.join(format!("{:04}", last + 1)))
+    create_chain_folder(&DiskVolume::for_group(root.to_owned()), region, random).map(drop)
 }
 
 /// Creates a durable folder that its group can read, unless it exists.
-pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
+fn create_folder(folder: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o750).create(folder) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created.and_then(|()| File::open(folder.join(".."))?.sync_all()),

@@ -1,17 +1,20 @@
 //! The work on a mirror's closed pieces: summaries, compression, and the removal of old ones.
 
-use super::directory::create_folder;
 use super::{MirrorDirectory, MirroredLog};
-use crate::archive::{Keeper, Move, Remover, keep_space_for_notes};
+use crate::archive::{Keeper, Move, Remover, keep_space_for_notes, store_keys};
 use crate::compression::{ClosedPiece, NotCompressed};
 use crate::log_files::LineKind;
 use crate::log_files::content::Codec;
-use crate::{ArchiveError, ArchiveNote, Destination, DiskVolume, LogFiles, Moved, Piece, Retention, SignedArchiveNote};
+use crate::{
+    ArchiveError, ArchiveNote, ArchivePlace, CheckpointCopy, Day, Destination, DiskVolume, LogFiles, Moved, Piece,
+    Retention, SignedArchiveNote, Tree, Uuid,
+};
 use kms_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 /// The plain pieces of all Regions take at most this part of the mirror's volume.
@@ -35,6 +38,11 @@ pub struct MirrorRetention<'a> {
     pub retention: Retention,
     /// The directory that gets the pieces, in the layout of a mirror; `None` deletes them.
     pub archive: Option<&'a Path>,
+    /// The public keys that the archive's folders get, in addition to those beside the copy.
+    pub keys: &'a CheckpointCopy,
+    /// Draws the random part of a folder's name. `None` keeps the names of the mirror's own folders, as version 0.5 expects
+    /// until format level 11 is in force.
+    pub draw: Option<fn() -> Uuid>,
     /// The present time.
     pub now: Timestamp,
     /// Has a Region record and sign a note.
@@ -128,8 +136,8 @@ impl MirrorUpkeep {
         first_failure.map(|()| was_early)
     }
 
-    /// Removes some of each Region's pieces that are beyond the limits. Returns the removals with the folders of their
-    /// copies. Call it again until it returns none.
+    /// Removes some of each Region's pieces that are beyond the limits. Returns the removals. Call it again until it returns
+    /// none.
     ///
     /// # Errors
     /// The first failure, after all Regions were tried. The next call completes that removal.
@@ -138,7 +146,7 @@ impl MirrorUpkeep {
         mirror: &MirrorDirectory,
         old: MirrorRetention<'_>,
         continues: &dyn Fn() -> bool,
-    ) -> Result<Vec<(PathBuf, Moved)>, ArchiveError> {
+    ) -> Result<Vec<Moved>, ArchiveError> {
         let regions = copies_by_region(mirror).map_err(ArchiveError::failed("list the mirror"))?;
         let (usable, sizes) = self.space(mirror, &regions).map_err(ArchiveError::failed("measure the mirror"))?;
         let share = usable / regions.len().max(1) as u64;
@@ -146,15 +154,16 @@ impl MirrorUpkeep {
         let mut removals = Vec::new();
         let mut first_failure = Ok(());
         for (copies, sizes) in regions.iter().zip(sizes) {
-            let free = share.saturating_sub(sizes.iter().map(|(_, bytes)| bytes).sum());
-            let mut count = old.retention.count_old(&sizes, free, old.now);
+            let too_many = old.retention.count_too_many(&sizes, share.saturating_sub(sizes.iter().sum()));
+            let mut count =
+                too_many.max(count_too_old(copies, old).map_err(ArchiveError::failed("read a closed piece"))?);
 
             for copy in copies {
                 let pieces: Vec<Piece> = copy.closed.iter().copied().take(count).collect();
                 count = count.saturating_sub(copy.log.files.pieces().len());
-                match self.remove(mirror, &copy.log, &pieces, old, continues) {
+                match self.remove(mirror, &regions, &copy.log, &pieces, old, continues) {
                     Ok(None) => continue,
-                    Ok(Some(moved)) => removals.push((copy.log.folder.clone(), moved)),
+                    Ok(Some(moved)) => removals.push(moved),
                     Err(error) => first_failure = first_failure.and(Err(error)),
                 }
                 // A later copy must not lose pieces while an earlier one still has some.
@@ -167,6 +176,7 @@ impl MirrorUpkeep {
     fn remove(
         &mut self,
         mirror: &MirrorDirectory,
+        regions: &[Vec<ListedCopy>],
         log: &MirroredLog,
         pieces: &[Piece],
         old: MirrorRetention<'_>,
@@ -179,20 +189,34 @@ impl MirrorUpkeep {
             return Ok(None);
         }
 
-        let folder = old.archive.map(|archive| archive_folder(mirror, archive, &log.folder)).transpose();
-        let folder = folder.map_err(ArchiveError::failed("create a folder in the archive"))?;
-        let archive = folder.map(|folder| (folder.display().to_string(), DiskVolume::for_group(folder)));
+        let mut keys = old.keys.clone();
+        if let Ok(Some(beside)) = CheckpointCopy::read(files.volume()) {
+            keys.add_keys(&beside);
+            keys.breaks.extend(beside.breaks.into_iter().filter(|declared| !old.keys.breaks.contains(declared)));
+        }
+        if keys.keys.is_empty() && old.archive.is_some() {
+            let cause = io::Error::other("most Regions have not reported them yet");
+            return Err(ArchiveError::failed("give the archive the public keys")(cause));
+        }
+        let archive =
+            old.archive.map(|archive| open_archive(mirror, regions, log, archive, old.draw.is_none().then_some(&keys)));
+        let archive = archive.transpose()?;
+
         let mut destination = Destination::Expiry;
-        if let Some((place, to)) = &archive {
-            destination = Destination::Archive { to, place };
+        if let Some((to, place)) = &archive {
+            destination = Destination::Archive(ArchivePlace { to, place, keys: old.draw.map(|_| &keys) });
             for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
                 // A piece that cannot be compressed is archived as it is.
                 ClosedPiece { files, piece, continues }.compress(Codec::Zstandard).unwrap_or_default();
             }
         }
 
-        let job = Move { files, destination, sign: old.sign, continues, copied: &|_| () };
-        remover.remove(job, &pieces)
+        let draw = &old.draw.unwrap_or(Uuid::nil);
+        let own_directory = &Mutex::default();
+        remover.remove(
+            Move { files, destination, sign: old.sign, continues, copied: &|_| (), draw, own_directory },
+            &pieces,
+        )
     }
 
     /// Returns the space that the mirror has or could still use, and for each Region the stored bytes of its pieces.
@@ -204,7 +228,7 @@ impl MirrorUpkeep {
             for ListedCopy { log, .. } in copies {
                 sizes.extend(self.removers.entry(log.folder.clone()).or_default().sizes(&log.files)?);
             }
-            usable = usable.saturating_add(sizes.iter().map(|(_, bytes)| bytes).sum());
+            usable = usable.saturating_add(sizes.iter().sum());
             of_regions.push(sizes);
         }
         Ok((usable, of_regions))
@@ -212,7 +236,7 @@ impl MirrorUpkeep {
 }
 
 /// The stored bytes of pieces, oldest first.
-type Sizes = Vec<(Piece, u64)>;
+type Sizes = Vec<u64>;
 
 /// Lists the copies of each Region, oldest first.
 fn copies_by_region(mirror: &MirrorDirectory) -> io::Result<Vec<Vec<ListedCopy>>> {
@@ -236,13 +260,43 @@ fn before_last_record(files: &LogFiles) -> io::Result<&[Piece]> {
     Ok(if has_record { earlier } else { earlier.split_last().map_or(&[], |(_, earlier)| earlier) })
 }
 
-/// Creates the folder of a copy in an archive, which has the layout of a mirror and is read like one.
-fn archive_folder(mirror: &MirrorDirectory, archive: &Path, folder: &Path) -> io::Result<PathBuf> {
-    mirror.mark_archive(archive)?;
-    let mut created = archive.to_owned();
-    for name in folder.strip_prefix(mirror.root()).map_err(io::Error::other)? {
-        created.push(name);
-        create_folder(&created)?;
+/// Returns how many of the oldest pieces of a Region's copies are beyond the limit of days.
+fn count_too_old(copies: &[ListedCopy], old: MirrorRetention<'_>) -> io::Result<usize> {
+    let Some(first_day) = old.retention.first_day(old.now) else { return Ok(0) };
+    let mut count = 0;
+    for files in copies.iter().map(|copy| &copy.log.files) {
+        let of_copy = files.count_before(files.pieces(), first_day, Day::of(old.now))?;
+        count += of_copy;
+        if of_copy < files.pieces().len() {
+            break;
+        }
     }
-    Ok(created)
+    Ok(count)
+}
+
+/// Returns the directory that gets the pieces of a copy, with its path. With `former_keys`, that is the folder with the
+/// copy's own name, as in version 0.5.
+fn open_archive(
+    mirror: &MirrorDirectory,
+    regions: &[Vec<ListedCopy>],
+    log: &MirroredLog,
+    archive: &Path,
+    former_keys: Option<&CheckpointCopy>,
+) -> Result<(Arc<dyn Tree>, String), ArchiveError> {
+    let root: Arc<dyn Tree> = Arc::new(DiskVolume::for_group(archive.to_owned()));
+    let place = archive.display().to_string();
+    let region = log.files.log().region();
+
+    // A new copy has no notes, but those of the others show that the archive has had files.
+    let notes: Vec<_> =
+        regions.iter().flatten().flat_map(|copy| copy.log.files.notes().unwrap_or_default().pop()).collect();
+    ArchivePlace { to: &root, place: &place, keys: None }.check_mounted(region, &notes)?;
+    mirror.mark_archive(archive).map_err(ArchiveError::failed("name the cluster in the archive"))?;
+    let Some(keys) = former_keys else { return Ok((root, place)) };
+
+    let name = log.folder.file_name().unwrap_or_default().to_string_lossy();
+    let folder = root.create_folder(region.as_str()).and_then(|of_region| of_region.create_folder(&name));
+    let folder = folder.and_then(|folder| store_keys(keys, &log.files, &*folder).map(|()| folder));
+    let folder = folder.map_err(ArchiveError::failed("create a folder in the archive"))?;
+    Ok((folder, archive.join(region.as_str()).join(&*name).display().to_string()))
 }

@@ -130,4 +130,12 @@ pub enum Discrepancy {
         /// Sequence number of this record.
         sequence: u64,
     },
+    /// Only some Regions report a declared break.
+    #[error("only some copies have the declared break of {region} at change {index}, so it is ignored")]
+    DisputedBreak {
+        /// The Region of the log.
+        region: RegionName,
+        /// The index of the declaration in the control log.
+        index: u64,
+    },
 }

@@ -49,6 +49,7 @@ objects! {
         user_identity: Identity,
         event_source: String,
         event_name: String,
+        user_agent: String,
         error_code: String,
         meridian: Own,
     }
@@ -112,6 +113,8 @@ objects! {
         #[serde(alias = "sourceKeyMaterialId")]
         key_material_id: String,
         failover_check: String,
+        via_agent: bool,
+        agent_cannot_sign: bool,
         recipient: Pairs,
     }
     Details {

@@ -1,5 +1,6 @@
 //! The criteria of a search, applied to single lines and to summaries.
 
+use crate::CallerName;
 use crate::event::{Event, RawEvent, may_contain, time_in};
 use crate::summary::{Question, Term};
 use kms_types::{KeyId, Timestamp};
@@ -12,7 +13,7 @@ const DENIED: [&str; 3] = ["AccessDenied", "AccessDeniedException", "NotAuthoriz
 pub struct Filter {
     /// Records that concern this key: as a resource, or because the caller named it.
     pub key: Option<KeyId>,
-    /// Records of this caller: a complete ARN, user name, unique ID or access key ID.
+    /// Records of this caller: any [`CallerName`].
     pub principal: Option<String>,
     /// Records with this `eventName`, case-insensitive.
     pub operation: Option<String>,
@@ -71,20 +72,27 @@ impl Filter {
     pub(super) fn question(&self) -> Question {
         let required = [
             self.key.as_ref().map(|key| Term::resource(key.as_str())),
-            self.principal.as_deref().map(Term::principal),
             self.operation.as_deref().map(Term::operation),
             self.request_id.as_deref().map(Term::request),
             self.only_failovers.then(Term::failover),
         ];
         let mut terms: Vec<Vec<Term>> = required.into_iter().flatten().map(|term| vec![term]).collect();
+        if let Some((whole, word)) = self.principal.as_deref().zip(self.caller_word()) {
+            // The subject of a web identity can contain a slash.
+            terms.push(vec![Term::principal(whole), Term::principal(word)]);
+        }
         terms.extend(self.outcome.as_ref().map(WantedOutcome::terms));
 
         Question { terms, from: self.from, to: self.to }
     }
 
+    fn caller_word(&self) -> Option<&str> {
+        CallerName(self.principal.as_deref()?).word()
+    }
+
     /// Rules out most lines without parsing them.
     fn may_admit(&self, line: &str) -> bool {
-        let texts = [self.key.as_ref().map(KeyId::as_str), self.principal.as_deref(), self.request_id.as_deref()];
+        let texts = [self.key.as_ref().map(KeyId::as_str), self.caller_word(), self.request_id.as_deref()];
         if !texts.into_iter().flatten().all(|text| may_contain(line, text)) {
             return false;
         }
@@ -109,7 +117,7 @@ impl Filter {
 
     fn admits(&self, event: &RawEvent<'_>) -> bool {
         self.key.as_ref().is_none_or(|key| event.is_about(key))
-            && self.principal.as_ref().is_none_or(|principal| event.is_by(principal))
+            && self.principal.as_ref().is_none_or(|principal| event.is_by(CallerName(principal)))
             && self.operation.as_ref().is_none_or(|operation| event.name.eq_ignore_ascii_case(operation))
             && self.request_id.as_deref().is_none_or(|id| event.has_request_id(id))
             && (!self.only_failovers || event.has_failed_over())
@@ -136,6 +144,17 @@ impl WantedOutcome {
             "failure" => Self::Failure,
             "denied" => Self::Denied,
             _ => Self::Code(text.to_owned()),
+        }
+    }
+
+    /// Returns the text that [`Self::parse`] reads as this outcome.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Success => "success",
+            Self::Failure => "failure",
+            Self::Denied => "denied",
+            Self::Code(code) => code,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Cursor, Page};
 use crate::CallGroup;
-use crate::log_files::{LogFiles, Piece, unless_missing};
+use crate::log_files::{LogFiles, Piece, is_of_piece};
 use crate::summary::{Question, Summary};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -32,19 +32,26 @@ impl Grouped {
         !self.waiting.is_empty()
     }
 
-    /// Takes the first pieces, as long as their groups can replace their records. Returns the position after them.
+    /// Takes the first pieces, as long as their groups can replace their records, up to one of `cut_pieces`. Returns
+    /// the position after them.
     pub(super) fn collect(
         &mut self,
         files: &LogFiles,
         question: &Question,
         pieces: &mut VecDeque<Piece>,
+        cut_pieces: &[Piece],
     ) -> io::Result<Option<Cursor>> {
         let mut joined: BTreeMap<String, CallGroup> = BTreeMap::new();
         let mut bytes = 0;
         let mut end = None;
         for _ in 0..PIECES_MAX {
-            let Some(&piece) = pieces.front().filter(|_| bytes < BYTES_MAX) else { break };
-            let Some(content) = unless_missing(files.open(piece))? else { break };
+            let Some(&piece) = pieces.front().filter(|piece| bytes < BYTES_MAX && !cut_pieces.contains(piece)) else {
+                break;
+            };
+            let content = match files.open(piece) {
+                Err(error) if is_of_piece(&error) => break,
+                opened => opened?,
+            };
             let Some(summary) = Summary::open(files, piece, content.length()?)? else { break };
             let Some(calls) = summary.calls_within(question)? else { break };
             if !calls.emptied.is_disjoint(&self.tested) {

@@ -1,7 +1,7 @@
 //! Builds the summary of a piece from its lines: into a file, or into a fingerprint for verification.
 
 use super::calls::Grouping;
-use super::{Calls, HEADER_BYTES, Header, Term, Times, bloom};
+use super::{Calls, HEADER_BYTES, Header, Term, Times, Version, bloom};
 use crate::VolumeFile;
 use crate::event::RawEvent;
 use crate::log_files::{BLOCK, block_of, length};
@@ -16,6 +16,7 @@ const LEVEL: i32 = 1;
 #[derive(Debug)]
 pub(crate) struct Summariser<W> {
     entries: W,
+    version: Version,
     /// Bytes of the lines so far.
     piece_length: u64,
     piece_times: Times,
@@ -27,12 +28,13 @@ pub(crate) struct Summariser<W> {
 }
 
 impl<W: Write> Summariser<W> {
-    pub(crate) fn new(entries: W) -> Self {
+    pub(crate) fn new(entries: W, version: Version) -> Self {
         Self {
             entries,
+            version,
             piece_length: 0,
             piece_times: Times::NONE,
-            calls: Grouping::default(),
+            calls: Grouping::new(version),
             block: 0,
             times: Times::NONE,
             terms: Vec::new(),
@@ -77,7 +79,8 @@ impl<W: Write> Summariser<W> {
 
     fn end(mut self) -> io::Result<(W, Header, Option<Calls>)> {
         self.end_blocks_before(self.piece_length.div_ceil(BLOCK))?;
-        let header = Header { piece_length: self.piece_length, times: self.piece_times, calls_at: 0 };
+        let header =
+            Header { version: self.version, piece_length: self.piece_length, times: self.piece_times, calls_at: 0 };
         Ok((self.entries, header, self.calls.finish()))
     }
 }
@@ -88,7 +91,7 @@ pub(crate) type SummaryFile<'a> = Summariser<zstd::Encoder<'static, Appender<'a>
 impl<'a> SummaryFile<'a> {
     /// Begins the summary in an empty file.
     pub(crate) fn create(file: &'a mut dyn VolumeFile) -> io::Result<Self> {
-        Ok(Self::new(frame(Appender { file, end: HEADER_BYTES as u64 })?))
+        Ok(Self::new(frame(Appender { file, end: HEADER_BYTES as u64 })?, Version::Present))
     }
 
     /// Writes the rest of the summary, and syncs its file.

@@ -6,8 +6,9 @@
 //!
 //! The stored form is text: a JSON list of those names, and then a line `CALLS FIRST LAST RECORD` for each group.
 
-use crate::{CallOutcome, ReadLine, RecordedCall};
-use kms_types::Timestamp;
+use super::Version;
+use crate::{CallOutcome, ReadLine, RecordedCall, RegionalCall};
+use kms_types::{KmsOperation, Timestamp};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Read, Write};
 
@@ -79,6 +80,7 @@ impl Calls {
 /// Puts the records of a piece into groups, in bounded memory.
 #[derive(Debug, Default)]
 pub(super) struct Grouping {
+    version: Version,
     /// The values of each name in the encryption context that is not emptied.
     values: BTreeMap<String, BTreeSet<String>>,
     emptied: BTreeSet<String>,
@@ -92,12 +94,16 @@ pub(super) struct Grouping {
 }
 
 impl Grouping {
+    pub(super) fn new(version: Version) -> Self {
+        Self { version, ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, line: &str, time: Timestamp) {
         if self.has_given_up {
             return;
         }
 
-        let read = meaning(line);
+        let read = meaning(line, self.version);
         if let ReadLine::Use(call) = &read {
             self.count_values(call);
         }
@@ -156,7 +162,7 @@ impl Grouping {
         for mut group in std::mem::take(&mut self.groups) {
             let line = std::mem::take(&mut group.record);
             // The bytes count again, which also bounds the work that a caller with many such names can cause.
-            self.insert(meaning(&line), &line, group);
+            self.insert(meaning(&line, self.version), &line, group);
         }
     }
 
@@ -170,9 +176,34 @@ impl Grouping {
 }
 
 /// Reads a line. A forecast ignores calls that have failed for another reason than access, so they share one group.
-fn meaning(line: &str) -> ReadLine {
+fn meaning(line: &str, version: Version) -> ReadLine {
     match ReadLine::parse(line).0 {
         ReadLine::Use(call) if call.outcome() == CallOutcome::Failed => ReadLine::Other,
+        ReadLine::Regional(call) if version == Version::First && call.operation.is_read_only() => ReadLine::Other,
+        // The first version has one group for all changes of a principal.
+        ReadLine::Regional(RegionalCall { principal, .. }) if version == Version::First => {
+            let (operation, user_id, user_agent) = (KmsOperation::CreateKey, String::new(), String::new());
+            ReadLine::Regional(RegionalCall { principal, user_id, operation, key: None, user_agent })
+        }
         read => read,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_present_version_has_a_group_for_each_operation_that_uses_no_key() {
+        let sizes = |version| {
+            let mut grouping = Grouping::new(version);
+            for operation in ["CreateGrant", "CreateKey", "ListAliases", "ListKeys"].repeat(4) {
+                let caller = r#""userIdentity":{"arn":"ada"},"eventSource":"kms.amazonaws.com""#;
+                grouping.add(&format!(r#"{{{caller},"eventName":"{operation}"}}"#), Timestamp::default());
+            }
+            grouping.finish().unwrap().groups.iter().map(|group| group.calls).collect::<Vec<_>>()
+        };
+        assert_eq!(sizes(Version::First), [8, 8]);
+        assert_eq!(sizes(Version::Present), [4; 4]);
     }
 }

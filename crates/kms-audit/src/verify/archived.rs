@@ -1,12 +1,11 @@
-//! Removed pieces whose files are missing: their notes are used in place of the records.
-//!
-//! A note fixes the chain only at both ends of a day's pieces. So if one of them is missing, the others are not read.
+//! The signed notes of removed pieces. Each fixes the last record of a day's pieces. If their files are missing, the note
+//! replaces them.
 
 use super::{Evidence, Flaw};
 use crate::log_files::length;
-use crate::{ArchiveNote, ArchivedDay, Day, LogFiles, LogName, Piece, RecordHash, SignedArchiveNote, Verifier};
+use crate::{ArchiveNote, ArchivedDay, Day, Head, LogFiles, LogName, Piece, RecordHash, SignedArchiveNote, Verifier};
 use kms_types::Timestamp;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// Consecutive records of one note that were not read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,28 +20,20 @@ pub struct UnreadDays {
     pub records: (u64, u64),
     /// Index of the last change of the control log that is recorded there; zero if there is none.
     pub changes_to: u64,
-    /// Number of their pieces that exist, but were not read because others of the same day are missing.
+    /// Number of other pieces of their notes' days that exist, and were read.
     pub pieces_found: u64,
+    /// Whether the folder that their note names was read, and lacks them.
+    pub is_missing_in_folder: bool,
 }
 
 impl UnreadDays {
-    fn of(note: &ArchiveNote, day: &ArchivedDay) -> Self {
-        Self {
-            time: note.time,
-            place: note.place.clone(),
-            days: (day.day, day.day),
-            records: (day.first, day.last.sequence),
-            changes_to: day.changes_to,
-            pieces_found: 0,
-        }
-    }
-
     /// Adds the days to a list; merges them with the last entry if they continue it.
     pub(super) fn add_to(self, list: &mut Vec<Self>) {
         match list.last_mut() {
             Some(last)
-                if (last.time, &last.place, last.records.1.saturating_add(1))
-                    == (self.time, &self.place, self.records.0) =>
+                if last.is_missing_in_folder == self.is_missing_in_folder
+                    && (last.time, &last.place, last.records.1.saturating_add(1))
+                        == (self.time, &self.place, self.records.0) =>
             {
                 (last.days.1, last.records.1, last.changes_to) = (self.days.1, self.records.1, self.changes_to);
                 last.pieces_found += self.pieces_found;
@@ -58,119 +49,127 @@ impl std::fmt::Display for UnreadDays {
         if place.is_empty() {
             return write!(f, "records {first} to {last} ({from} to {to}) have expired");
         }
-        write!(f, "records {first} to {last} ({from} to {to}) were moved to {place} and were not read")?;
-        if self.pieces_found > 0 {
-            write!(f, ", because only {} of their pieces were found", self.pieces_found)?;
-        }
-        Ok(())
+        write!(f, "records {first} to {last} ({from} to {to}) were moved to {place} and were not read")
     }
 }
 
-/// The pieces in notes that a Region has signed.
+/// Pieces that a note describes.
+#[derive(Clone, Debug)]
+pub(super) struct Noted {
+    pub(super) day: ArchivedDay,
+    time: Timestamp,
+    archive: String,
+    /// Number of them that are among the files.
+    pieces_found: u64,
+    has_folder: bool,
+    /// Whether one of them was removed while the verification ran.
+    pub(super) is_being_removed: bool,
+}
+
+impl Noted {
+    fn of(note: &ArchiveNote, day: &ArchivedDay) -> Self {
+        let archive = note.archive().to_owned();
+        Self { day: *day, time: note.time, archive, pieces_found: 0, has_folder: false, is_being_removed: false }
+    }
+
+    /// Describes some of their records as not read.
+    pub(super) fn unread(&self, first: u64, last: u64) -> UnreadDays {
+        UnreadDays {
+            time: self.time,
+            place: self.archive.clone(),
+            days: (self.day.day, self.day.day),
+            records: (first, last),
+            changes_to: self.day.changes_to,
+            pieces_found: self.pieces_found,
+            is_missing_in_folder: self.has_folder,
+        }
+    }
+}
+
+/// The notes that a Region has signed.
 #[derive(Debug)]
 pub(super) struct Archived<'a> {
     log: LogName,
     verifier: &'a dyn Verifier,
-    /// By their first and last piece. A later note of the same pieces replaces an earlier one.
-    waiting: BTreeMap<(Piece, Piece), (ArchivedDay, UnreadDays)>,
-    /// The last piece that a note has replaced.
-    passed_to: Option<Piece>,
-    /// For each piece that was read, the sequence number of its first record and the hash before it.
-    starts: BTreeMap<Piece, (u64, RecordHash)>,
-    flaws: Vec<Flaw>,
-}
-
-/// Pieces that their note replaces.
-#[derive(Debug)]
-pub(super) struct Passed {
-    pub(super) day: ArchivedDay,
-    pub(super) unread: UnreadDays,
-    /// Whether verification has already passed their first record. That happens if they were removed while it ran, or if
-    /// a removal was interrupted and repeated.
-    pub(super) overlaps: bool,
+    notes: Vec<&'a ArchiveNote>,
+    unsigned: usize,
+    /// The last records that the notes name.
+    heads: BTreeSet<Head>,
+    /// The pieces of which some are not among the files, by their first record.
+    incomplete: Vec<Noted>,
 }
 
 impl<'a> Archived<'a> {
     pub(super) fn new(log: &LogName, evidence: &Evidence<'a>) -> Self {
-        let mut archived = Self {
+        let genuine = evidence.archived.iter().filter(|signed| is_genuine(signed, log, evidence.verifier));
+        let notes: Vec<&ArchiveNote> = genuine.map(|signed| &signed.note).collect();
+        Self {
             log: log.clone(),
             verifier: evidence.verifier,
-            waiting: BTreeMap::new(),
-            passed_to: None,
-            starts: BTreeMap::new(),
-            flaws: Vec::new(),
-        };
-        for signed in evidence.archived {
-            if archived.is_genuine(signed) {
-                signed.note.days.iter().for_each(|day| archived.add(&signed.note, day));
-            } else {
-                archived.flaws.push(Flaw::ArchiveNote);
+            unsigned: evidence.archived.len() - notes.len(),
+            heads: notes.iter().flat_map(|note| &note.days).map(|day| day.last).collect(),
+            notes,
+            incomplete: Vec::new(),
+        }
+    }
+
+    /// Finds the notes that describe missing files. Returns the flaws of the notes.
+    pub(super) fn compare_with(&mut self, files: &LogFiles) -> Vec<Flaw> {
+        for note in &self.notes {
+            for day in note.days.iter().filter(|day| !files.has_all_of(day)) {
+                let pieces_found = length(files.pieces_of(day).len());
+                self.incomplete.push(Noted {
+                    pieces_found,
+                    has_folder: files.has_folder_of(note),
+                    ..Noted::of(note, day)
+                });
             }
         }
-        archived
+        self.incomplete.sort_by_key(|noted| noted.day.first);
+        vec![Flaw::ArchiveNote; self.unsigned]
     }
 
-    fn is_genuine(&self, signed: &SignedArchiveNote) -> bool {
-        signed.note.log == self.log && signed.is_genuine(self.verifier)
-    }
-
-    fn add(&mut self, note: &ArchiveNote, day: &ArchivedDay) {
-        self.waiting.insert((day.first_piece(), day.last_piece()), (*day, UnreadDays::of(note, day)));
-    }
-
-    /// Drops the notes whose pieces are all among the files, because those are read. Returns those with a hole, and how many
-    /// of their pieces exist. Missing ends are no hole: operators delete the oldest files, and a copy lacks the newest.
-    pub(super) fn compare_with(&mut self, files: &LogFiles) -> Vec<(ArchivedDay, u64)> {
-        self.waiting.retain(|_, (day, _)| !files.has_all_of(day));
-
-        let mut with_hole = Vec::new();
-        for (day, unread) in self.waiting.values_mut() {
-            let present = files.pieces_of(day);
-            unread.pieces_found = length(present.len());
-            if present.first() == Some(&day.first_piece()) && present.last() == Some(&day.last_piece()) {
-                with_hole.push((*day, unread.pieces_found));
-            }
-        }
-        with_hole
-    }
-
-    /// Adds the latest of the notes that describes a piece. Returns whether there is one.
+    /// Adds the latest of the notes that describes a piece which was just removed. Returns whether there is one.
     pub(super) fn add_note_of(&mut self, piece: Piece, notes: &[SignedArchiveNote]) -> bool {
         for signed in notes.iter().rev() {
-            let day = signed.note.days.iter().find(|day| (day.first_piece()..=day.last_piece()).contains(&piece));
-            if let Some(day) = day
-                && self.is_genuine(signed)
-            {
-                self.add(&signed.note, day);
+            let Some(day) = signed.note.days.iter().find(|day| day.has(piece)) else { continue };
+            if is_genuine(signed, &self.log, self.verifier) {
+                self.heads.insert(day.last);
+                self.incomplete.push(Noted { is_being_removed: true, ..Noted::of(&signed.note, day) });
+                self.incomplete.sort_by_key(|noted| noted.day.first);
                 return true;
             }
         }
         false
     }
 
-    /// Stores how a piece begins.
-    pub(super) fn saw_start(&mut self, piece: Piece, sequence: u64, previous: RecordHash) {
-        self.starts.insert(piece, (sequence, previous));
+    /// Returns the noted pieces with the first unread records from `next` on and before `until`.
+    pub(super) fn next_unread(&self, next: Option<u64>, until: u64) -> Option<Noted> {
+        let next = next.unwrap_or_default();
+        let mut left = self.incomplete.iter().filter(|noted| noted.day.last.sequence >= next);
+        let first = left.clone().next().filter(|noted| noted.day.first.max(next) < until)?.day.first.max(next);
+
+        // A later note of the same pieces replaces an earlier one.
+        left.rfind(|noted| noted.day.first <= first).cloned()
     }
 
-    /// Returns whether a note has replaced the piece.
-    pub(super) fn has_passed(&self, piece: Piece) -> bool {
-        Some(piece) <= self.passed_to
+    /// Returns the last record of the notes that describe missing files; zero if there is none.
+    pub(super) fn last_unread(&self) -> u64 {
+        self.incomplete.iter().map(|noted| noted.day.last.sequence).max().unwrap_or_default()
     }
 
-    /// Takes the flaws of the notes.
-    pub(super) fn take_flaws(&mut self) -> Vec<Flaw> {
-        std::mem::take(&mut self.flaws)
+    /// Returns the last record that a note names.
+    pub(super) fn last_noted(&self) -> Option<u64> {
+        self.heads.last().map(|head| head.sequence)
     }
 
-    /// Takes the first pieces that begin with a file or before it; without a file, the first ones that are left.
-    pub(super) fn next_up_to(&mut self, file: Option<Piece>) -> Option<Passed> {
-        let first = self.waiting.first_entry().filter(|entry| file.is_none_or(|file| entry.key().0 <= file))?;
-        let (day, unread) = first.remove();
-
-        let was_read = self.starts.get(&day.first_piece()) == Some(&(day.first, day.previous));
-        let overlaps = was_read || self.has_passed(day.first_piece());
-        self.passed_to = self.passed_to.max(Some(day.last_piece()));
-        Some(Passed { day, unread, overlaps })
+    /// Returns the hash that a note has for a record, if it is another one.
+    pub(super) fn contradicts(&self, head: Head) -> Option<RecordHash> {
+        let [lowest, highest] = [0, u8::MAX].map(|byte| Head { hash: RecordHash::from_bytes([byte; 32]), ..head });
+        self.heads.range(lowest..=highest).map(|noted| noted.hash).find(|hash| *hash != head.hash)
     }
+}
+
+fn is_genuine(signed: &SignedArchiveNote, log: &LogName, verifier: &dyn Verifier) -> bool {
+    signed.note.log == *log && signed.is_genuine(verifier)
 }

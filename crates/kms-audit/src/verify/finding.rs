@@ -78,14 +78,29 @@ pub enum Flaw {
         /// Their number.
         findings: u64,
     },
-    /// The first and the last piece of a note's day exist, and some between them do not.
-    #[error("begins {count} archived pieces, of which {found} were found: some in the middle are missing")]
-    Incomplete {
-        /// The number of pieces that exist.
-        found: u64,
-        /// The number in the note.
-        count: u64,
+    /// The record differs from the one in a signed note: the pieces were rewritten after their removal.
+    #[error("differs from the record in the signed note, which has the hash {signed}")]
+    NotAsNoted {
+        /// The signed hash.
+        signed: RecordHash,
     },
+    /// An archive lacks records that have not expired, and that the log no longer has.
+    #[error("is not in the archive, nor are those up to record {to}: {why}")]
+    NotInArchive {
+        /// The last one.
+        to: u64,
+        /// What is known about them.
+        why: String,
+    },
+    /// Archived records have no signed note, so anyone could have written them.
+    #[error("has no signed note, nor have those up to record {to}")]
+    Unsigned {
+        /// The last one.
+        to: u64,
+    },
+    /// Another file than a piece is damaged or wrong.
+    #[error("{0}")]
+    File(String),
     /// A note of archived days was not signed by the Region.
     #[error("of the notes on archived days is not signed by the Region")]
     ArchiveNote,
@@ -131,7 +146,7 @@ impl fmt::Display for Finding {
             (None, _) => {}
         }
         match self.sequence {
-            _ if self.flaw == Flaw::Summary => write!(f, "{}", self.flaw),
+            _ if matches!(self.flaw, Flaw::Summary | Flaw::File(_)) => write!(f, "{}", self.flaw),
             Some(sequence) => write!(f, "record {sequence} {}", self.flaw),
             None => write!(f, "a line {}", self.flaw),
         }

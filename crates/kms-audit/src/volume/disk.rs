@@ -1,12 +1,13 @@
 //! A directory on disk.
 
-use super::{Volume, VolumeFile};
+use super::{Tree, Volume, VolumeFile};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// An existing directory. Its creator must give it mode 0700.
 #[derive(Clone, Debug)]
@@ -24,7 +25,8 @@ impl DiskVolume {
     }
 
     /// Returns the volume of a directory, whose new files their group can read too.
-    pub(crate) const fn for_group(directory: PathBuf) -> Self {
+    #[must_use]
+    pub const fn for_group(directory: PathBuf) -> Self {
         Self { directory, mode: 0o640 }
     }
 
@@ -88,6 +90,23 @@ impl Volume for DiskVolume {
 
     fn sync_names(&self) -> io::Result<()> {
         File::open(&self.directory)?.sync_all()
+    }
+}
+
+impl Tree for DiskVolume {
+    fn folder(&self, name: &str) -> Arc<dyn Tree> {
+        Arc::new(Self { directory: self.directory.join(name), mode: self.mode })
+    }
+
+    fn create_folder(&self, name: &str) -> io::Result<Arc<dyn Tree>> {
+        // Each user who can read the files must be able to enter their folder.
+        let mode = self.mode | (self.mode & 0o444) >> 2;
+        match DirBuilder::new().mode(mode).create(self.directory.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            // A killed process may have created the folder without a sync.
+            Ok(()) | Err(_) => self.sync_names()?,
+        }
+        Ok(self.folder(name))
     }
 }
 

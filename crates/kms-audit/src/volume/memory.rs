@@ -1,6 +1,6 @@
 //! A simulated directory in memory for tests. It can be full, fail, tear writes and lose power, always repeatably.
 
-use super::{Volume, VolumeFile};
+use super::{Tree, Volume, VolumeFile};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
@@ -14,6 +14,8 @@ use file::{Contents, MemoryFile};
 #[derive(Clone, Default)]
 pub struct MemoryVolume {
     state: Arc<Mutex<State>>,
+    /// The path of this folder, with a final slash; empty for the top directory.
+    prefix: String,
 }
 
 /// What a power cut leaves of writes that no sync covered.
@@ -30,6 +32,7 @@ pub enum PowerCut {
 #[derive(Default)]
 struct State {
     files: BTreeMap<u64, Contents>,
+    /// Files by their paths. A folder is an empty file.
     names: BTreeMap<String, u64>,
     durable_names: BTreeMap<String, u64>,
     next_file: u64,
@@ -99,7 +102,7 @@ impl MemoryVolume {
         let (files, names, durable_names) = (state.files.clone(), state.names.clone(), state.durable_names.clone());
         let (next_file, capacity) = (state.next_file, state.capacity);
         let state = State { files, names, durable_names, next_file, capacity, ..State::default() };
-        Self { state: Arc::new(Mutex::new(state)) }
+        Self { state: Arc::new(Mutex::new(state)), prefix: self.prefix.clone() }
     }
 
     /// Returns the directory as it is after the power cut.
@@ -118,28 +121,48 @@ impl MemoryVolume {
                 };
             }
         }
+        // A folder whose name is lost takes its files with it.
+        let kept = names.clone();
+        names.retain(|path, _| {
+            path.match_indices('/').all(|(at, _)| path.get(..at).is_some_and(|up| kept.contains_key(up)))
+        });
+
         let linked: BTreeSet<u64> = names.values().copied().collect();
         let survivors = state.files.iter().filter(|(id, _)| linked.contains(id));
         let files = survivors.map(|(id, contents)| (*id, contents.after(&mut draw))).collect();
         let (durable_names, next_file) = (names.clone(), state.next_file);
         let state = State { files, names, durable_names, next_file, capacity: state.capacity, ..State::default() };
-        Self { state: Arc::new(Mutex::new(state)) }
+        Self { state: Arc::new(Mutex::new(state)), prefix: self.prefix.clone() }
     }
 
     /// Returns the content of a file as a reader sees it; `None` if it does not exist.
     #[must_use]
     pub fn read(&self, name: &str) -> Option<Vec<u8>> {
         let state = self.lock();
-        let file = state.names.get(name)?;
+        let file = state.names.get(&self.path(name))?;
         state.files.get(file).map(|contents| contents.live().to_vec())
     }
 
     /// Writes a durable file, like an attacker or an earlier process.
     pub fn put(&self, name: &str, content: &[u8]) {
         let mut state = self.lock();
-        let id = state.create(name);
-        state.durable_names.insert(name.to_owned(), id);
+        let id = state.create(&self.path(name));
+        state.durable_names.insert(self.path(name), id);
         state.files.insert(id, Contents::durable(content.to_vec()));
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    /// Returns the name of a file if it is directly in this folder.
+    fn name_of<'a>(&self, path: &'a str) -> Option<&'a str> {
+        path.strip_prefix(&self.prefix).filter(|name| !name.contains('/'))
+    }
+
+    fn check_exists(&self, state: &State) -> io::Result<()> {
+        let exists = self.prefix.strip_suffix('/').is_none_or(|folder| state.names.contains_key(folder));
+        if exists { Ok(()) } else { Err(io::ErrorKind::NotFound.into()) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -206,22 +229,25 @@ impl Volume for MemoryVolume {
     fn names(&self) -> io::Result<Vec<String>> {
         let state = self.lock();
         state.readable()?;
-        Ok(state.names.keys().cloned().collect())
+        self.check_exists(&state)?;
+        Ok(state.names.keys().filter_map(|path| self.name_of(path)).map(str::to_owned).collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
         let state = self.lock();
         state.readable()?;
-        let id = *state.names.get(name).ok_or(io::ErrorKind::NotFound)?;
+        let id = *state.names.get(&self.path(name)).ok_or(io::ErrorKind::NotFound)?;
         Ok(Box::new(MemoryFile::new(self.clone(), id)))
     }
 
     fn open_or_create(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
         let mut state = self.lock();
-        if !state.names.contains_key(name) && state.step()? {
+        let path = self.path(name);
+        if !state.names.contains_key(&path) && state.step()? {
             return Err(power_cut());
         }
-        let id = state.create(name);
+        self.check_exists(&state)?;
+        let id = state.create(&path);
         drop(state);
         Ok(Box::new(MemoryFile::new(self.clone(), id)))
     }
@@ -231,7 +257,7 @@ impl Volume for MemoryVolume {
         if state.step()? {
             return Err(power_cut());
         }
-        state.names.remove(name);
+        state.names.remove(&self.path(name));
         Ok(())
     }
 
@@ -240,8 +266,8 @@ impl Volume for MemoryVolume {
         let cut = state.step()?;
         // Each name survives a power cut independently of the others, which is worse than with a journaling file
         // system.
-        let file = state.names.remove(from).ok_or(io::ErrorKind::NotFound)?;
-        state.names.insert(to.to_owned(), file);
+        let file = state.names.remove(&self.path(from)).ok_or(io::ErrorKind::NotFound)?;
+        state.names.insert(self.path(to), file);
         if cut { Err(power_cut()) } else { Ok(()) }
     }
 
@@ -256,8 +282,23 @@ impl Volume for MemoryVolume {
         if state.step()? {
             return Err(power_cut());
         }
-        state.durable_names = state.names.clone();
+        let State { names, durable_names, .. } = &mut *state;
+        durable_names.retain(|path, _| self.name_of(path).is_none());
+        let own = names.iter().filter(|(path, _)| self.name_of(path).is_some());
+        durable_names.extend(own.map(|(path, file)| (path.clone(), *file)));
         Ok(())
+    }
+}
+
+impl Tree for MemoryVolume {
+    fn folder(&self, name: &str) -> Arc<dyn Tree> {
+        Arc::new(Self { state: Arc::clone(&self.state), prefix: self.path(name) + "/" })
+    }
+
+    fn create_folder(&self, name: &str) -> io::Result<Arc<dyn Tree>> {
+        self.open_or_create(name)?;
+        self.sync_names()?;
+        Ok(self.folder(name))
     }
 }
 

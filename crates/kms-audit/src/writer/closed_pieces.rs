@@ -37,15 +37,21 @@ struct State {
     in_work: Option<Piece>,
     /// The thread leaves the pieces up to this one alone, because they are being removed.
     claimed_to: Option<Piece>,
+    /// The number of the latest claim. A removal that has hung must not end the claim of a later one.
+    claims: u64,
 }
 
 /// Keeps the thread away from the oldest pieces until it is dropped.
 #[derive(Debug)]
-pub(super) struct Claim<'a>(&'a Closing);
+pub(super) struct Claim<'a>(&'a Closing, u64);
 
 impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        self.0.change(|state| state.claimed_to = None);
+        self.0.change(|state| {
+            if state.claims == self.1 {
+                state.claimed_to = None;
+            }
+        });
     }
 }
 
@@ -81,9 +87,10 @@ impl Closing {
 
     /// Claims the pieces up to `last`. Returns `None` if the thread still works on one of them after `timeout`.
     pub(super) fn claim(&self, last: Piece, timeout: Duration) -> Option<Claim<'_>> {
-        let claim = Claim(self);
         let mut state = self.lock();
         state.claimed_to = Some(last);
+        state.claims += 1;
+        let claim = Claim(self, state.claims);
 
         let is_in_work = |state: &mut State| state.in_work.is_some_and(|piece| piece <= last);
         let waited = self.changed.wait_timeout_while(state, timeout, is_in_work);

@@ -1,19 +1,16 @@
 //! Archives or deletes the closed pieces of an open log: at an operator's request, or because they are old.
 
+use super::turns::{Requester, Turn, lock};
 use super::{AuditLog, Message};
-use crate::archive::{Keeper, Move, Remover, keep_space_for_notes};
+use crate::archive::{Keeper, Move, keep_space_for_notes};
 use crate::compression::ClosedPiece;
 use crate::log_files::content::Codec;
-use crate::{ArchiveError, ArchiveNote, Day, Destination, LogFiles, Moved, Piece, Volume};
+use crate::{ArchiveError, ArchiveNote, ArchivePlace, Day, Destination, LogFiles, Moved, Piece};
 use kms_types::Timestamp;
 use std::fmt;
 use std::io;
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
-use std::sync::{Arc, MutexGuard, TryLockError};
-use std::time::{Duration, Instant};
-
-/// Pause between two attempts to begin while another removal runs.
-const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Lets readers fetch the records up to a sequence number before these are removed. It may block while its second
 /// argument returns `true`.
@@ -23,10 +20,8 @@ pub type BeforeRemoval = Box<dyn Fn(u64, &dyn Fn() -> bool) + Send + Sync>;
 #[derive(Clone, Copy)]
 pub struct Archive<'a> {
     /// The directory that gets the days.
-    pub to: &'a dyn Volume,
-    /// The directory as the operator wrote it.
-    pub place: &'a str,
-    /// The day before which records are moved.
+    pub to: ArchivePlace<'a>,
+    /// The day before which records are moved. A day that has not come yet means all records.
     pub before: Day,
     /// Called repeatedly; the move stops soon after it returns `false`.
     pub continues: &'a dyn Fn() -> bool,
@@ -36,7 +31,7 @@ pub struct Archive<'a> {
 
 impl fmt::Debug for Archive<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Archive").field("place", &self.place).field("before", &self.before).finish_non_exhaustive()
+        f.debug_struct("Archive").field("to", &self.to).field("before", &self.before).finish_non_exhaustive()
     }
 }
 
@@ -48,16 +43,33 @@ impl AuditLog {
     /// # Errors
     /// [`ArchiveError`]; no record is lost then, and the next call completes the move.
     pub fn archive(&self, archive: Archive<'_>) -> Result<Option<Moved>, ArchiveError> {
-        let Archive { to, place, before, continues, copied } = archive;
-        let mut remover = self.remover()?;
+        let Archive { to, before, continues, copied } = archive;
+        let turn = self.turns.take(Requester::Operator, to.place, self.deadline)?;
         let closing = &self.shared.closing;
-        if closing.allows_pieces() && closing.open_piece().is_none_or(|open| open.day < before) {
+        let today = Day::of((self.ports.clock)());
+        let is_due = |open: Piece| before > today || open.day < before || open.day > today;
+        if closing.allows_pieces() && closing.open_piece().is_none_or(is_due) {
             self.close_piece()?;
         }
 
         let Some(open) = closing.open_piece() else { return Ok(None) };
-        let files = self.list()?.only(|piece| piece < open && piece.day < before);
-        self.remove(&mut remover, files.pieces(), Destination::Archive { to, place }, continues, copied)
+        let mut files = self.list()?.only(|piece| piece < open);
+        if before <= today {
+            let count = files.count_before(files.pieces(), before, today);
+            let kept = files.pieces().get(count.map_err(ArchiveError::failed("read a closed piece"))?).copied();
+            files = files.only(|piece| kept.is_none_or(|kept| piece < kept));
+        }
+
+        let mut all: Option<Moved> = None;
+        while let Some(moved) = self.remove(&turn, files.pieces(), Destination::Archive(to), continues, copied)? {
+            let last = moved.signed.note.days.last().map(|day| day.last_piece());
+            files = files.only(|piece| Some(piece) > last);
+            all = Some(Moved { signed: moved.signed.clone(), ..all.unwrap_or(moved) });
+            if files.pieces().is_empty() {
+                break;
+            }
+        }
+        Ok(all)
     }
 
     /// Removes some of the closed pieces that are beyond the limits of the options at the time `now`. Call it again until
@@ -75,15 +87,34 @@ impl AuditLog {
         if !closing.allows_pieces() {
             return Ok(None);
         }
-        let mut remover = self.remover()?;
+        let place = match destination {
+            Destination::Archive(archive) => archive.place,
+            Destination::Expiry => "",
+        };
+        let turn = self.turns.take(Requester::Retention, place, self.deadline)?;
         let Some(open) = closing.open_piece() else { return Ok(None) };
 
-        let old = remover.old_pieces(&self.list()?, open, self.retention, now);
+        let files = self.list()?;
+        let old = turn.remover().old_pieces(&files, open, self.retention, now);
         let old = old.map_err(ArchiveError::failed("measure the audit log"))?;
         if old.is_empty() {
             return Ok(None);
         }
-        self.remove(&mut remover, &old, destination, continues, &|_| ())
+        if let Destination::Archive(archive) = destination {
+            archive.check_mounted_after_loss(&files)?;
+        }
+        self.remove(&turn, &old, destination, continues, &|_| ())
+    }
+
+    /// Closes the open piece if a clock that was ahead has named it after a day that has not come. Call this once a day:
+    /// no midnight closes such a piece, so its records would never become old.
+    ///
+    /// # Errors
+    /// When the writer cannot close the piece.
+    pub fn close_misdated_piece(&self, today: Day) -> Result<(), ArchiveError> {
+        let closing = &self.shared.closing;
+        let is_misdated = closing.open_piece().is_some_and(|open| open.day > today);
+        if is_misdated && closing.allows_pieces() { self.close_piece() } else { Ok(()) }
     }
 
     /// Sets what every removal waits for. Only the first call has an effect.
@@ -102,25 +133,28 @@ impl AuditLog {
     /// # Errors
     /// Any error of the file system.
     pub fn keep_space_for_notes(&self) -> Result<(), ArchiveError> {
-        let _remover = self.remover()?;
+        let _own_directory = lock(&self.turns.own_directory);
         let kept = keep_space_for_notes(&*self.ports.volume, &self.log, Keeper::Region);
         kept.map_err(ArchiveError::failed("allocate space for the notes of removed pieces"))
     }
 
     fn remove(
         &self,
-        remover: &mut Remover,
+        turn: &Turn<'_>,
         pieces: &[Piece],
         destination: Destination<'_>,
         continues: &dyn Fn() -> bool,
         copied: &dyn Fn(Day),
     ) -> Result<Option<Moved>, ArchiveError> {
+        let continues = &|| turn.continues() && continues();
+        let own_directory = &self.turns.own_directory;
         let closing = &self.shared.closing;
         let claim = |last: &Piece| closing.claim(*last, self.deadline).ok_or(ArchiveError::Busy);
         let _claim = pieces.last().map(claim).transpose()?;
         let files = self.list()?;
 
-        if self.compresses && closing.allows_pieces() && matches!(destination, Destination::Archive { .. }) {
+        if self.compresses && closing.allows_pieces() && matches!(destination, Destination::Archive(_)) {
+            let _own_directory = lock(own_directory);
             for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
                 if let Err(error) = (ClosedPiece { files: &files, piece, continues }).compress(Codec::Zstandard) {
                     tracing::info!(%piece, %error, "a piece of the audit log is archived without compression");
@@ -134,20 +168,9 @@ impl AuditLog {
             }
             Ok(ArchiveNote { time: (self.ports.clock)(), ..note }.sign(&*self.ports.signer)?)
         };
-        remover.remove(Move { files: &files, destination, sign: &sign, continues, copied }, pieces)
-    }
-
-    /// Waits for another removal to end, at most for the deadline.
-    fn remover(&self) -> Result<MutexGuard<'_, Remover>, ArchiveError> {
-        let deadline = Instant::now() + self.deadline;
-        loop {
-            match self.remover.try_lock() {
-                Ok(remover) => return Ok(remover),
-                Err(TryLockError::Poisoned(poisoned)) => return Ok(poisoned.into_inner()),
-                Err(TryLockError::WouldBlock) if Instant::now() >= deadline => return Err(ArchiveError::Busy),
-                Err(TryLockError::WouldBlock) => std::thread::sleep(BUSY_PAUSE),
-            }
-        }
+        let draw = &*self.ports.event_ids;
+        let job = Move { files: &files, destination, sign: &sign, continues, copied, draw, own_directory };
+        turn.remover().remove(job, pieces)
     }
 
     /// Has the writer close the open piece, and waits for that.

@@ -1,16 +1,18 @@
 //! Archived days: verification works with and without their files, and reports a missing day that has no note.
 
 use crate::fixture::{DAY, DAY_ONE, Keys, Node, append, decrypt, region};
+use crate::layout::catalogue;
 use kms_audit::{
-    Archive, ArchiveError, AuditLog, ClusterEvidence, ControlFacts, Day, Discrepancy, Evidence, Filter, Flaw, LogFiles,
-    MemoryVolume, Obligation, PowerCut, Priority, Reconciliation, RegionLog, Report, Search, ServiceEvent,
-    ServiceRecord, SignedArchiveNote, Start, Uuid, Verifier, Volume as _, archive_notes, reconcile, verify,
+    Archive, ArchiveError, ArchivePlace, AuditLog, ClusterEvidence, ControlFacts, Day, Discrepancy, Evidence, Filter,
+    Flaw, LogFiles, MemoryVolume, Obligation, PowerCut, Priority, Reconciliation, RegionLog, Report, Search,
+    ServiceEvent, ServiceRecord, SignedArchiveNote, Start, Tree, Uuid, Verifier, Volume as _, archive_notes, reconcile,
+    verify,
 };
 use kms_types::Timestamp;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-const PLACE: &str = "/mnt/archive";
+pub(crate) const PLACE: &str = "/mnt/archive";
 
 pub(crate) fn day(number: u64) -> Day {
     Day::of(Timestamp::from_millis(DAY_ONE + number * DAY))
@@ -41,8 +43,17 @@ pub(crate) fn archive(
     to: &MemoryVolume,
     before: Day,
 ) -> Result<Option<SignedArchiveNote>, ArchiveError> {
-    log.archive(Archive { to, place: PLACE, before, continues: &|| true, copied: &|_| () })
+    log.archive(Archive { to: flat(&tree(to)), before, continues: &|| true, copied: &|_| () })
         .map(|moved| moved.map(|moved| moved.signed))
+}
+
+pub(crate) fn tree(volume: &MemoryVolume) -> Arc<dyn Tree> {
+    Arc::new(volume.clone())
+}
+
+/// Returns an archive as it is written below format level 11.
+pub(crate) const fn flat(to: &Arc<dyn Tree>) -> ArchivePlace<'_> {
+    ArchivePlace { to, place: PLACE, keys: None }
 }
 
 pub(crate) fn notes(node: &Node) -> Vec<SignedArchiveNote> {
@@ -50,7 +61,7 @@ pub(crate) fn notes(node: &Node) -> Vec<SignedArchiveNote> {
 }
 
 pub(crate) fn with_archive(node: &Node, archive: &MemoryVolume) -> LogFiles {
-    node.files().with_archive(Arc::new(archive.clone()), &notes(node)).unwrap()
+    catalogue(Some(node), &[tree(archive)]).logs.remove(0).files
 }
 
 pub(crate) fn verified(node: &Node, files: &LogFiles, notes: &[SignedArchiveNote]) -> Report {
@@ -93,7 +104,8 @@ fn a_log_verifies_with_its_archive_and_without_and_not_without_the_note() {
     // The next archive has the earlier notes too, and the open day never moves.
     let other = MemoryVolume::new();
     node.clock.fetch_add(1, Ordering::SeqCst);
-    archive(&log, &other, day(9)).unwrap().unwrap();
+    let to = ArchivePlace { to: &tree(&other), place: "/mnt/other", keys: None };
+    log.archive(Archive { to, before: day(9), continues: &|| true, copied: &|_| () }).unwrap().unwrap();
     assert_eq!(node.files().days(), [day(3)]);
     drop(log);
     let notes = self::notes(&node);
@@ -206,7 +218,7 @@ fn nothing_is_moved_onto_itself_or_over_another_file() {
         calls.set(0);
         let continues = || calls.replace(calls.get() + 1) < calls_max;
         let stopped =
-            log.archive(Archive { to: &place, place: PLACE, before: day(2), continues: &continues, copied: &|_| () });
+            log.archive(Archive { to: flat(&tree(&place)), before: day(2), continues: &continues, copied: &|_| () });
         assert!(matches!(stopped, Err(ArchiveError::Stopped)), "{stopped:?}");
     }
     assert_eq!((node.files().days(), notes(&node).len()), (before, 0));

@@ -1,11 +1,10 @@
 //! Ranges of days: an intact log has no findings in any range, and records that are removed at its ends are found.
 
-use crate::archiving::{archive, day, four_days, notes};
+use crate::archiving::{archive, day, four_days, notes, with_archive};
 use crate::fixture::{Keys, Node};
 use kms_audit::{
     Checkpoint, Evidence, Excerpt, LogFiles, MemoryVolume, Report, SignedCheckpoint, Start, Volume as _, verify,
 };
-use std::sync::Arc;
 
 fn verified(node: &Node, files: LogFiles, checkpoints: &[SignedCheckpoint], (first, last): (u64, u64)) -> Report {
     let (checkpoints, archived) = (checkpoints.to_vec(), notes(node));
@@ -50,7 +49,7 @@ fn every_range_of_an_intact_log_is_clean_with_and_without_its_archive() {
     let place = MemoryVolume::new();
     archive(&log, &place, day(2)).unwrap().unwrap();
     check(node.files(), 2);
-    check(node.files().with_archive(Arc::new(place), &notes(&node)).unwrap(), 0);
+    check(with_archive(&node, &place), 0);
 }
 
 #[test]

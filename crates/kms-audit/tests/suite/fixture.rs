@@ -1,10 +1,12 @@
 //! The logs of a cluster on simulated volumes, with a repeatable clock, IDs and signatures.
 
 use kms_audit::{
-    ApiCall, AuditLog, Checkpoint, Elements, Event, Evidence, Head, Identity, LogFiles, LogName, Member, MemoryVolume,
-    Operation, Outcome, Priority, Receipt, Record, Report, RequestOrigin, Resource, Signature, SignedCheckpoint,
-    Signer, SignerError, SigningKeyId, Start, UserIdentity, Uuid, Verifier, WriterOptions, WriterPorts, verify,
+    ApiCall, AuditLog, Checkpoint, CheckpointCopy, Elements, Event, Evidence, Head, Identity, LogFiles, LogName,
+    Member, MemoryVolume, Operation, Outcome, Priority, Receipt, Record, Report, RequestOrigin, Resource, Signature,
+    SignedCheckpoint, Signer, SignerError, SigningKeyId, Start, UserIdentity, Uuid, Verifier, WriterOptions,
+    WriterPorts, verify,
 };
+use kms_crypto::{Entropy, EntropyError, SigningKey};
 use kms_types::{AccountId, ClusterId, KeyArn, KeyId, Partition, RegionName, Timestamp};
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
@@ -119,6 +121,38 @@ impl Verifier for Keys {
     }
 }
 
+/// A real signing key, made from a seed.
+#[derive(Debug)]
+pub(crate) struct RealKey(SigningKey);
+
+struct Seed(u8);
+
+impl Entropy for Seed {
+    fn fill(&self, dest: &mut [u8]) -> Result<(), EntropyError> {
+        dest.fill(self.0);
+        Ok(())
+    }
+}
+
+impl RealKey {
+    pub(crate) fn of(seed: u8) -> Self {
+        Self(SigningKey::generate(&Seed(seed)).unwrap())
+    }
+
+    /// Returns what a cluster knows whose only Region has this key.
+    pub(crate) fn known(&self) -> CheckpointCopy {
+        let mut known = CheckpointCopy::new(log().cluster().clone());
+        known.keys.push((log().region().clone(), self.0.public()));
+        known
+    }
+}
+
+impl Signer for RealKey {
+    fn sign(&self, bytes: &[u8]) -> Result<Signature, SignerError> {
+        Ok(Signature { key: SigningKeyId::from_bytes(self.0.public().id()), bytes: self.0.sign(bytes).unwrap() })
+    }
+}
+
 /// The dependencies of one Region's writer.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
@@ -126,6 +160,8 @@ pub(crate) struct Node {
     pub(crate) volume: MemoryVolume,
     pub(crate) clock: Arc<AtomicU64>,
     pub(crate) options: WriterOptions,
+    /// Replaces the simulated signatures, for tests that check notes with the keys in a folder.
+    pub(crate) real_key: Option<Arc<RealKey>>,
 }
 
 impl Node {
@@ -142,7 +178,7 @@ impl Node {
             compress_closed_days: false,
             ..WriterOptions::default()
         };
-        Self { log: log_of(region_name), volume, clock: Arc::new(AtomicU64::new(DAY_ONE)), options }
+        Self { log: log_of(region_name), volume, clock: Arc::new(AtomicU64::new(DAY_ONE)), options, real_key: None }
     }
 
     /// Returns the same node with another volume, such as one after a power cut.
@@ -156,7 +192,10 @@ impl Node {
             volume: Arc::new(self.volume.clone()),
             clock: Arc::new(move || Timestamp::from_millis(clock.load(Ordering::SeqCst))),
             event_ids: Arc::new(move || uuid(ids.fetch_add(1, Ordering::SeqCst))),
-            signer: Arc::new(Keys::of(self.log.region())),
+            signer: match &self.real_key {
+                Some(key) => Arc::clone(key) as Arc<dyn Signer>,
+                None => Arc::new(Keys::of(self.log.region())),
+            },
         }
     }
 

@@ -219,6 +219,14 @@ fn frozen_logs_can_be_verified_opened_and_continued() {
 }
 
 #[test]
+fn the_reader_yields_every_kind_of_record() {
+    for files in [&FIRST, &PRESENT] {
+        let (lines, gaps) = crate::layout::read(&crate::layout::catalogue(Some(&frozen(files)), &[]));
+        assert_eq!((lines.join("\n") + "\n", gaps), (files.log.to_owned(), Vec::new()));
+    }
+}
+
+#[test]
 fn other_forms_of_a_checkpoint_are_refused() {
     use kms_audit::CheckpointLineError::{Form, Version};
     let line = CHECKPOINT.trim_end();

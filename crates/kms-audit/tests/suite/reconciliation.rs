@@ -1,12 +1,14 @@
 //! Reconciliation of three Regions, one of which an attacker may control.
 
 use crate::fixture::{DAY_ONE, Keys, Node, append, decrypt_in, region};
+use crate::layout::catalogue;
 use kms_audit::{
-    ClusterEvidence, ControlFacts, Discrepancy, KeyUses, LogFiles, Obligation, Reconciliation, RegionLog,
-    SignedCheckpoint, Start, reconcile,
+    ClusterEvidence, ControlFacts, Discrepancy, Filter, Listed, LogFiles, Obligation, Reconciliation, RegionLog,
+    SignedCheckpoint, Start, by_time, reconcile,
 };
 use kms_types::{KeyId, RegionName};
 use proptest::prelude::*;
+use std::sync::Arc;
 
 const REGIONS: [&str; 3] = ["ap-southeast-1", "eu-west-1", "us-east-1"];
 
@@ -270,16 +272,24 @@ fn a_region_countersigns_only_checkpoints_that_follow_earlier_ones() {
 #[test]
 fn the_uses_of_a_key_are_listed_by_time() {
     let cluster = Cluster::new();
-    let key = KeyId::parse("mrk-1234abcd12ab34cd56ef1234567890ab").unwrap();
-    let logs = || cluster.nodes.iter().map(Node::files).collect();
-    let uses: Vec<_> = KeyUses::new(logs(), key, None, None).map(Result::unwrap).collect();
-    assert_eq!(uses.len(), 60);
-    assert!(uses.is_sorted_by_key(|found| found.record.event.time));
+    let uses = |key| {
+        let filter = Filter { key: Some(KeyId::parse(key).unwrap()), ..Filter::default() };
+        let list =
+            |node| Arc::new(catalogue(Some(node), &[]).history(&node.log, None, None).unwrap()).list(&filter, 99);
+        let event = |listed| match listed {
+            Listed::Record(found) => found.event,
+            other => panic!("{other:?}"),
+        };
+        by_time(cluster.nodes.iter().map(list).collect()).map(event).collect::<Vec<_>>()
+    };
+
+    let events = uses("mrk-1234abcd12ab34cd56ef1234567890ab");
+    assert_eq!(events.len(), 60);
+    assert!(events.is_sorted_by_key(|event| event.time));
     for name in REGIONS {
-        assert_eq!(uses.iter().filter(|found| found.region.as_str() == name).count(), 20);
+        assert_eq!(events.iter().filter(|event| event.region.as_str() == name).count(), 20);
     }
-    let other = KeyId::parse("mrk-00000000000000000000000000000000").unwrap();
-    assert_eq!(KeyUses::new(logs(), other, None, None).count(), 0);
+    assert_eq!(uses("mrk-00000000000000000000000000000000"), []);
 }
 
 proptest! {

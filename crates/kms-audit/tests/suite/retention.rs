@@ -1,7 +1,7 @@
 //! Pieces that are archived or expire while their day runs, on a Region and on a mirror.
 
-use crate::archiving::{day, notes, verified, with_archive};
-use crate::fixture::{DAY, DAY_ONE, Keys, Node, decrypt, log, region};
+use crate::archiving::{day, flat, notes, tree, verified, with_archive};
+use crate::fixture::{DAY, DAY_ONE, Keys, Node, RealKey, decrypt, log, region, uuid};
 use crate::pieces::{append_all, found, node, open, wait_until_closed};
 use kms_audit::{
     Archive, ArchiveError, ArchiveNote, AuditError, AuditLog, Destination, Evidence, Flaw, LogFiles, MemoryVolume,
@@ -19,10 +19,6 @@ fn bounded() -> Node {
     node
 }
 
-fn archive_in(to: &MemoryVolume) -> Destination<'_> {
-    Destination::Archive { to, place: "/mnt/archive" }
-}
-
 fn remove_old(node: &Node, log: &AuditLog, destination: Destination<'_>) -> Result<(), ArchiveError> {
     let now = Timestamp::from_millis(node.clock.load(Ordering::SeqCst));
     while log.remove_old(destination, now, &|| true)?.is_some() {}
@@ -30,7 +26,7 @@ fn remove_old(node: &Node, log: &AuditLog, destination: Destination<'_>) -> Resu
 }
 
 fn archive_all(log: &AuditLog, to: &MemoryVolume) -> Result<Option<Moved>, ArchiveError> {
-    log.archive(Archive { to, place: "/mnt/archive", before: day(99), continues: &|| true, copied: &|_| () })
+    log.archive(Archive { to: flat(&tree(to)), before: day(99), continues: &|| true, copied: &|_| () })
 }
 
 fn clean(node: &Node, files: &LogFiles) -> Report {
@@ -47,7 +43,8 @@ fn stored_bytes(node: &Node) -> u64 {
 #[test]
 fn the_log_stays_within_its_limit_with_one_note_a_day_and_verifies_after_each_removal() {
     let archive = MemoryVolume::new();
-    for destination in [archive_in(&archive), Destination::Expiry] {
+    let root = tree(&archive);
+    for destination in [Destination::Archive(flat(&root)), Destination::Expiry] {
         let node = bounded();
         let log = open(&node);
         for number in 0..48 {
@@ -105,7 +102,7 @@ fn a_piece_that_disappears_without_a_note_stays_a_finding_after_its_neighbours_e
 }
 
 #[test]
-fn a_day_of_which_the_archive_lacks_a_piece_is_not_read_and_a_hole_is_a_finding() {
+fn the_other_pieces_of_a_day_are_read_when_the_archive_lacks_one() {
     let node = node();
     let log = open(&node);
     append_all(&node, &log, 0..24);
@@ -120,10 +117,11 @@ fn a_day_of_which_the_archive_lacks_a_piece_is_not_read_and_a_hole_is_a_finding(
         with_archive(&node, &copy)
     };
     let report = clean(&node, &without(0));
-    assert_eq!((report.records, report.archived[0].records, report.archived[0].pieces_found), (12, (1, 13), 4));
+    let [unread] = report.archived.as_slice() else { panic!("{report:?}") };
+    assert_eq!((report.records, unread.records, unread.is_missing_in_folder), (22, (1, 3), true));
 
     let report = verified(&node, &without(2), &notes(&node));
-    assert_eq!(report.findings[0].flaw, Flaw::Incomplete { found: 4, count: 5 });
+    assert_eq!((report.records, &report.findings[0].flaw), (22, &Flaw::Missing { from: 7, to: 9 }));
 }
 
 #[test]
@@ -242,6 +240,8 @@ fn a_mirror_archives_old_days_with_a_note_that_explains_no_gap_in_the_region() {
     let old = MirrorRetention {
         retention: Retention { keep_bytes: None, keep_days: Some(0) },
         archive: Some(archive.path()),
+        keys: &RealKey::of(1).known(),
+        draw: Some(|| uuid(7)),
         now: Timestamp::from_millis(DAY_ONE + 9 * DAY),
         sign: &sign_for_mirror,
     };

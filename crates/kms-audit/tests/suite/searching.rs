@@ -83,7 +83,7 @@ fn the_pages_together_contain_all_results() {
 
 #[test]
 fn a_stopped_tail_is_an_error() {
-    let refused = tail_while(&node().files(), &Filter::default(), 3, &|| false).unwrap_err();
+    let refused = tail_while(&node().files(), &Filter::default(), None, 3, &|| false).unwrap_err();
     assert_eq!(refused.kind(), std::io::ErrorKind::TimedOut);
 }
 

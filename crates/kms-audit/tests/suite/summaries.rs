@@ -248,10 +248,38 @@ fn groups_have_the_same_calls_as_the_records_unless_an_emptied_value_matters() {
     assert_eq!((emptied, lines), (BTreeSet::new(), all));
 }
 
+/// Turns the summaries into those of the first version, which has the same groups for uses of keys.
+fn with_first_version(node: Node) -> Node {
+    for name in summary_names(&node.volume) {
+        let mut file = node.volume.read(&name).unwrap();
+        file[..8].copy_from_slice(b"MASUMM01");
+        let check = Sha256::digest(&file[..40]);
+        file[40..48].copy_from_slice(&check[..8]);
+        node.volume.put(&name, &file);
+    }
+    node
+}
+
+#[test]
+fn a_summary_of_the_first_version_serves_searches_and_is_verified_but_gives_no_groups() {
+    let by_bob = Filter { principal: Some("bob".into()), ..Filter::default() };
+    assert_eq!(search(&with_first_version(with_damaged_first_blocks()), &by_bob).len(), 2);
+
+    let node = with_first_version(summarised());
+    assert!(node.verify().is_clean());
+    assert_eq!(calls(&node, time(0), Some("tenant")).2, found(&node).len());
+
+    let name = &summary_names(&node.volume)[0];
+    let mut damaged = node.volume.read(name).unwrap();
+    damaged[100] ^= 1;
+    node.volume.put(name, &damaged);
+    assert!(!node.verify().is_clean());
+}
+
 /// Verification compares each stored summary with a new one. If this changes, the version in the summary's header must too.
 #[test]
 fn the_content_of_a_summary_is_frozen() {
-    let node = summarised();
+    let node = with_first_version(summarised());
     let file = node.volume.read(&summary_names(&node.volume)[0]).unwrap();
     let content = [&file[..32], &zstd::decode_all(&file[48..]).unwrap()].concat();
     let hash = kms_audit::RecordHash::from_bytes(Sha256::digest(content).into());

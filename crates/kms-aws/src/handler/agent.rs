@@ -15,6 +15,8 @@ pub const FAILOVER_CHECK: HeaderName = HeaderName::from_static("x-meridian-failo
 /// Has the [`kms_service::KeyRegions`] of such a request in its answer, with commas between them. A request for home asks
 /// for them with this header, whose value is home's name.
 pub const KEY_REGIONS: HeaderName = HeaderName::from_static("x-meridian-key-regions");
+/// Marks a request for home that the agent could not sign for another Region.
+pub const CANNOT_SIGN: HeaderName = HeaderName::from_static("x-meridian-cannot-sign");
 
 pub(super) fn region_in(parts: &Parts, header: &HeaderName) -> Option<RegionName> {
     RegionName::parse(parts.headers.get(header)?.to_str().ok()?).ok()

@@ -1,6 +1,6 @@
 //! What the audit record of a request takes from the request and its response. Before authentication these are claims.
 
-use super::agent::{FAILOVER_FROM, region_in};
+use super::agent::{CANNOT_SIGN, FAILOVER_FROM, KEY_REGIONS, region_in};
 use super::protocol::{AwsService, TARGET};
 use crate::json::shown_of_answer;
 use bytes::Bytes;
@@ -20,13 +20,19 @@ pub(super) fn operation(service: AwsService, parts: &Parts) -> Operation<'static
     service.audited(plain(service.named_in(target).unwrap_or(target)))
 }
 
-/// Stores user agent, referer and host of a request, and the Region that it has failed over from.
+/// Stores user agent, referer and host of a request, and what the agent says about it.
 pub(crate) fn note_client(record: &mut CallRecord, parts: &Parts) {
     let user_agent = parts.headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
     record.origin.user_agent = user_agent.map(Arc::from);
     record.origin.referer = parts.headers.get(REFERER).map(|value| String::from_utf8_lossy(value.as_bytes()).into());
     if let Some(region) = region_in(parts, &FAILOVER_FROM) {
         record.details().failed_over_from(region);
+    }
+    if region_in(parts, &KEY_REGIONS).is_some() {
+        record.details().came_via_agent();
+    }
+    if parts.headers.contains_key(CANNOT_SIGN) {
+        record.details().agent_cannot_sign();
     }
     if record.origin.tls.is_some() {
         // HTTP/2 has the host in the pseudo-header `:authority`.

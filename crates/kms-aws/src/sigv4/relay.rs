@@ -41,6 +41,11 @@ impl SignedRequest {
         Some(Self { access_key, region, service, is_presigned, stamp, signed_headers: presented.signed_headers.into() })
     }
 
+    /// Returns whether the signature covers a header, whose name is given in lower case.
+    pub(crate) fn covers(&self, header: &str) -> bool {
+        self.signed_headers.split(';').any(|name| name == header)
+    }
+
     /// Dates a new request for [`Self::sign_for`]. The signature will cover its present headers and `Host`.
     #[must_use]
     pub fn begin(

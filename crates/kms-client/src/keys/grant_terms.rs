@@ -1,8 +1,12 @@
-//! Compares the grants of different Regions by their terms, because a copy has its own ID.
+//! Compares the grants of different Regions by their terms. Equal grants that were created separately have different IDs.
 
 use super::policy_text::is_deleted;
 use kms_proto::cluster::v1::KeyGrant;
+use kms_types::GrantId;
 use std::collections::BTreeMap;
+
+/// Version 0.5 gave a copy a new ID, and named the copy of a grant without a name after its original.
+const COPY_OF: &str = "copy-of-";
 
 /// Returns what a grant permits, without its ID and name.
 pub(super) fn text(grant: &KeyGrant) -> String {
@@ -34,13 +38,18 @@ pub(super) fn by_terms(grants: &[KeyGrant]) -> BTreeMap<String, Vec<&KeyGrant>> 
     groups
 }
 
-/// Returns the grant to create in another Region. It always has a name, so that a repeated CreateGrant creates nothing.
+/// Returns the grant to create in another Region.
 pub(super) fn copy_of(grant: &KeyGrant) -> KeyGrant {
-    let mut copy = KeyGrant { name: name_of_copy(grant), ..grant.clone() };
+    let mut copy = grant.clone();
     if is_deleted(&copy.retiring_principal) {
         copy.retiring_principal.clear();
     }
     copy
+}
+
+/// Returns the ID of the original, if the name of a grant shows that it is a copy with another ID.
+pub(super) fn original_id(grant: &KeyGrant) -> Option<&str> {
+    grant.name.strip_prefix(COPY_OF).filter(|grant_id| GrantId::parse(grant_id).is_ok())
 }
 
 /// Returns the grants of `own` that have no counterpart among `others`. Among equal terms, names decide.
@@ -58,7 +67,7 @@ pub(super) fn unmatched<'a>(own: &'a [KeyGrant], others: &[KeyGrant]) -> Vec<&'a
 }
 
 fn name_of_copy(grant: &KeyGrant) -> String {
-    if grant.name.is_empty() { format!("copy-of-{}", grant.grant_id) } else { grant.name.clone() }
+    if grant.name.is_empty() { format!("{COPY_OF}{}", grant.grant_id) } else { grant.name.clone() }
 }
 
 /// Returns a grant without a name.
@@ -75,7 +84,7 @@ mod tests {
     #[test]
     fn of_two_equal_grants_the_one_without_a_copy_is_unmatched() {
         let own = [example("1", "ada"), example("2", "ada")];
-        let copy = KeyGrant { grant_id: "9".to_owned(), ..copy_of(&own[1]) };
+        let copy = KeyGrant { name: "copy-of-2".to_owned(), ..example("9", "ada") };
         assert_eq!(unmatched(&own, &[copy]), [&own[0]]);
         assert!(unmatched(&own, &[example("8", "ada"), example("9", "ada")]).is_empty());
     }

@@ -3,13 +3,13 @@
 use crate::{Client, ClientError, Result, Role, text};
 use futures::future::join_all;
 use kms_proto::cluster::v1::{DescribeKeyRequest, KeyProperties, KeySummary, ListKeyPropertiesRequest};
-use kms_types::{KeyRef, RegionName};
+use kms_types::{GrantId, KeyRef, RegionName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The Regions that could not be read, each with the reason.
 pub type Silent = BTreeMap<String, String>;
 
-/// A key in one Region, with all its grants.
+/// A key in one Region, with all its grants or their IDs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Replica {
     pub(super) region: String,
@@ -40,6 +40,8 @@ struct Reader {
     /// The requests for the pages that follow.
     requests: VecDeque<ListKeyPropertiesRequest>,
     page: VecDeque<Replica>,
+    grant_ids_only: bool,
+    even_if_outdated: bool,
 }
 
 impl Replica {
@@ -53,6 +55,25 @@ impl Replica {
         reader.requests.push_back(request_for(key_id));
         reader.advance(client).await?;
         Ok(reader.page.pop_front())
+    }
+
+    /// Reads one key with one request, and leaves out its grants.
+    pub(super) async fn read_without_grants(
+        client: &Client,
+        region: &RegionName,
+        key_id: &str,
+    ) -> Result<Option<Self>> {
+        let request = ListKeyPropertiesRequest { grant_ids_only: true, ..request_for(key_id) };
+        let mut page = client.ask(region, client.inspection(region)?.list_key_properties(request)).await?;
+        let without_grants = |key| KeyProperties { grants: Vec::new(), grant_ids: Vec::new(), ..key };
+        Ok(page.keys.pop().map(|key| Self::new(region.as_str(), without_grants(key))))
+    }
+
+    /// Returns the IDs of the grants in ascending order, in whichever form the Region has listed them.
+    pub(super) fn grant_ids(&self) -> impl DoubleEndedIterator<Item = GrantId> {
+        let KeyProperties { grant_ids, grants, .. } = &self.properties;
+        let packed = grant_ids.as_chunks().0.iter().map(|bytes| GrantId::from_bytes(*bytes));
+        packed.chain(grants.iter().filter_map(|grant| GrantId::parse(&grant.grant_id).ok()))
     }
 
     /// Returns the ARN of a resource of the key's account, such as `alias/orders`.
@@ -105,6 +126,14 @@ impl<'a> Survey<'a> {
             }
         }
         Ok(survey)
+    }
+
+    /// Reads only the IDs of grants. With `even_if_outdated`, a Region whose store may be an older copy answers too.
+    pub(super) fn list_grant_ids_only(&mut self, even_if_outdated: bool) {
+        for reader in &mut self.readers {
+            reader.grant_ids_only = true;
+            reader.even_if_outdated = even_if_outdated;
+        }
     }
 
     /// Fails unless a Region answers and can hold keys.
@@ -197,7 +226,13 @@ impl<'a> Survey<'a> {
 
 impl Reader {
     const fn new(region: RegionName) -> Self {
-        Self { region, requests: VecDeque::new(), page: VecDeque::new() }
+        Self {
+            region,
+            requests: VecDeque::new(),
+            page: VecDeque::new(),
+            grant_ids_only: false,
+            even_if_outdated: false,
+        }
     }
 
     fn next_key_id(&self) -> Option<&str> {
@@ -207,9 +242,20 @@ impl Reader {
     /// Reads until the next key is complete, or none is left.
     async fn advance(&mut self, client: &Client) -> Result<()> {
         let region = &self.region;
+        let form = ListKeyPropertiesRequest {
+            grant_ids_only: self.grant_ids_only,
+            even_if_outdated: self.even_if_outdated,
+            ..Default::default()
+        };
+
         while self.page.is_empty()
             && let Some(request) = self.requests.pop_front()
         {
+            let request = ListKeyPropertiesRequest {
+                grant_ids_only: form.grant_ids_only,
+                even_if_outdated: form.even_if_outdated,
+                ..request
+            };
             let page = client.ask(region, client.inspection(region)?.list_key_properties(request.clone())).await?;
             self.page.extend(page.keys.into_iter().map(|key| Replica::new(region.as_str(), key)));
             if let Some(after_key_id) = text::non_empty(page.next_after) {
@@ -217,16 +263,20 @@ impl Reader {
             }
         }
 
-        while let Some(Replica { key, properties, .. }) = self.page.front_mut()
-            && properties.has_more_grants
-            && let Some(last) = properties.grants.last()
+        while let Some(replica) = self.page.front_mut()
+            && replica.properties.has_more_grants
         {
-            let request =
-                ListKeyPropertiesRequest { after_grant_id: last.grant_id.clone(), ..request_for(&key.key_id) };
+            let Some(last) = replica.grant_ids().next_back() else { break };
+            let key_id = replica.key.key_id.clone();
+            let request = ListKeyPropertiesRequest { key_id, after_grant_id: last.to_string(), ..form.clone() };
             let mut page = client.ask(region, client.inspection(region)?.list_key_properties(request)).await?;
             let more = page.keys.pop().unwrap_or_default();
+
+            let properties = &mut replica.properties;
             properties.grants.extend(more.grants);
+            properties.grant_ids.extend(more.grant_ids);
             properties.has_more_grants = more.has_more_grants;
+            properties.may_lack_changes |= more.may_lack_changes;
         }
         Ok(())
     }

@@ -4,22 +4,26 @@
 //! policies, the residency rules and the audit log apply.
 
 mod apply;
+mod effect;
+mod grant_planner;
+mod key_plan;
+mod known_grants;
 mod planner;
+mod revoked_equals;
 mod step;
 
 pub use apply::{Failed, KmsApi, Outcome, apply};
 pub use step::Step;
 
 use super::comparison::Property;
-use super::survey::{Replica, Replicas, Silent, Survey, alias_target};
-use super::who_can::{self, Access};
+use super::survey::{Replicas, Silent, Survey};
+use super::who_can::Access;
 use crate::{Client, ClientError, Event, Result, serialise};
 use futures::future::join_all;
-use kms_proto::cluster::v1::{ListKeyAccessRequest, ListKeyPropertiesRequest};
+use kms_proto::cluster::v1::ListKeyPropertiesRequest;
 use kms_types::RegionName;
-use planner::{Draft, Planner};
 use serde::{Serialize, Serializer};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Keys that are planned or changed at the same time.
@@ -53,6 +57,10 @@ pub struct Options {
     pub remove: bool,
     /// Whether an alias is taken from another key.
     pub repoint: bool,
+    /// Whether a grant that a source or a target has revoked is revoked in all of them.
+    pub revocations: bool,
+    /// Further Regions whose grants are copied. `only` must then be the grants, and `remove` must be off.
+    pub further_sources: Vec<RegionName>,
 }
 
 /// The changes that a request needs.
@@ -73,11 +81,16 @@ pub struct Plan {
 pub struct Change {
     /// The key's ID.
     pub key_id: String,
+    /// The key's account. Only a caller of that account can make the change.
+    pub account: String,
     /// Its aliases in the source.
     pub aliases: Vec<String>,
-    /// The source.
+    /// The source. For a change that only repeats revocations, a Region that has made one.
     #[serde(serialize_with = "serialise::region")]
     pub from: RegionName,
+    /// The further sources that have a grant to copy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub also_from: Vec<String>,
     /// The Region that changes.
     #[serde(serialize_with = "serialise::region")]
     pub region: RegionName,
@@ -86,6 +99,22 @@ pub struct Change {
     /// Their effect on access. Keys with the same effect share it.
     #[serde(flatten, serialize_with = "serialise_shared")]
     pub effect: Arc<Effect>,
+    /// The tags that have another value before the change.
+    #[serde(skip)]
+    pub replaced_tags: Vec<String>,
+    #[serde(skip)]
+    basis: Basis,
+}
+
+/// What a change was planned on, and what is checked again before it is made.
+#[derive(Clone, Debug, PartialEq)]
+struct Basis {
+    /// The key's ARN in the Region that changes.
+    key_arn: String,
+    /// The Regions that were asked for revocations.
+    asked_regions: Vec<String>,
+    /// The policy that the steps replace.
+    replaced_policy: Option<String>,
 }
 
 /// Who gains and loses access, as decided by the Region that changes.
@@ -93,7 +122,7 @@ pub struct Change {
 pub struct Effect {
     /// The new or wider permissions.
     pub gains: Vec<Access>,
-    /// The permissions that end or get further conditions.
+    /// The permissions that end or get further conditions, also on a key that loses an alias.
     pub losses: Vec<Access>,
     /// The number of created and revoked grants that were too many to evaluate. The steps name their grantees.
     pub grants_not_evaluated: usize,
@@ -108,6 +137,8 @@ pub struct LeftOut {
     pub region: String,
     /// Whether nothing of the key is copied to that Region.
     pub whole_key: bool,
+    /// Whether the request cannot succeed without it.
+    pub is_failure: bool,
     /// What is left out, and why.
     pub reason: String,
 }
@@ -115,11 +146,17 @@ pub struct LeftOut {
 /// Compares the Regions, and changes nothing.
 ///
 /// # Errors
-/// Fails when a Region that the request names does not answer, or the named key is no multi-Region key of the source.
+/// Fails when the named key is no multi-Region key of the source, or a Region that the request names does not answer. A
+/// request with revocations or several sources skips such a Region.
 pub async fn plan(client: &Client, request: &Request) -> Result<Plan> {
     let mut survey = Survey::open(client).await?;
-    let require_named =
-        |survey: &Survey<'_>| request.from.iter().chain(&request.to).try_for_each(|region| survey.require(region));
+    survey.list_grant_ids_only(request.options.skips_silent_regions());
+    let require_named = |survey: &Survey<'_>| {
+        request.sources().chain(&request.to).try_for_each(|region| match survey.require(region) {
+            Err(error) if error.is_unavailable() && request.options.skips_silent_regions() => Ok(()),
+            result => result,
+        })
+    };
     require_named(&survey)?;
 
     let mut batch = Vec::new();
@@ -147,7 +184,8 @@ pub async fn plan(client: &Client, request: &Request) -> Result<Plan> {
             break;
         }
 
-        let parts = batch.iter().map(|replicas| plan_key(client, request, replicas, survey.silent_holders(replicas)));
+        let parts =
+            batch.iter().map(|replicas| key_plan::plan(client, request, replicas, survey.silent_holders(replicas)));
         for part in join_all(parts).await {
             plan.add(part?, &mut effects);
             planned += 1;
@@ -161,22 +199,67 @@ pub async fn plan(client: &Client, request: &Request) -> Result<Plan> {
     // A silent Region may have keys that no other Region has listed.
     if request.key.is_none() && request.from.is_none() {
         plan.silent_regions.extend(survey.silent);
+    } else if request.key.is_none() {
+        let is_source = |(region, _): &(String, String)| request.sources().any(|source| source.as_str() == region);
+        plan.silent_regions.extend(survey.silent.into_iter().filter(is_source));
     }
     Ok(plan)
 }
 
+impl Options {
+    /// Returns whether a property is copied.
+    pub fn copies(&self, property: Property) -> bool {
+        self.only.is_empty() || self.only.contains(&property)
+    }
+
+    /// Returns whether the Regions that answer are changed even if the request names one that does not.
+    pub const fn skips_silent_regions(&self) -> bool {
+        self.merges_by_id()
+    }
+
+    /// Returns whether a grant is copied to a Region that has an equal one with another ID.
+    const fn needs_same_ids(&self) -> bool {
+        self.remove || self.merges_by_id()
+    }
+
+    /// Returns whether only IDs identify grants. Equal grants of two jobs must not end or withhold each other.
+    const fn merges_by_id(&self) -> bool {
+        self.revocations || !self.further_sources.is_empty()
+    }
+}
+
 impl Request {
+    fn sources(&self) -> impl Iterator<Item = &RegionName> {
+        self.from.iter().chain(&self.options.further_sources)
+    }
+
     /// Refuses a named key that cannot be copied as requested.
     fn check(&self, key: &str, replicas: &Replicas) -> Result<()> {
         if !replicas.key.multi_region {
             return Err(ClientError::failed(format!("{key} is a single-Region key, and cannot have replicas")));
         }
-        match &self.from {
-            Some(from) if replicas.get(from.as_str()).is_none() => {
-                Err(ClientError::failed(format!("{from} does not hold {key}")))
-            }
-            Some(_) | None => Ok(()),
+
+        let holders = replicas.holders();
+        match self.sources().find(|source| !holders.contains(source.as_str())) {
+            Some(source) => Err(ClientError::failed(format!("{source} does not hold {key}"))),
+            None => Ok(()),
         }
+    }
+}
+
+impl Change {
+    /// Returns the operations that the key's policy must allow for the change to begin, with the Region of that policy.
+    pub fn needed_permissions(&self) -> (&RegionName, BTreeSet<&'static str>) {
+        if let Some(step @ Step::ReplicateKey { .. }) = self.steps.first() {
+            return (&self.from, BTreeSet::from([step.operation()]));
+        }
+
+        let mut operations: BTreeSet<_> = self.steps.iter().map(Step::operation).collect();
+        // A copy has a chosen ID.
+        if operations.contains("CreateGrant") {
+            operations.insert("RevokeGrant");
+        }
+        (&self.region, operations)
     }
 }
 
@@ -194,93 +277,6 @@ impl Plan {
             self.changes.push(change);
         }
     }
-}
-
-async fn plan_key(client: &Client, request: &Request, replicas: &Replicas, silent: Silent) -> Result<Plan> {
-    let key_id = &replicas.key.key_id;
-    let holders = replicas.holders();
-    let from = match &request.from {
-        Some(from) => from.as_str(),
-        None if replicas.key.multi_region => &replicas.key.primary_region,
-        None => holders.first().copied().unwrap_or_default(),
-    };
-    let mut plan = Plan::default();
-    if !holders.contains(from) {
-        return Ok(plan);
-    }
-
-    let targets = if request.to.is_empty() { holders } else { request.to.iter().map(RegionName::as_str).collect() };
-    for to in targets.into_iter().filter(|to| *to != from) {
-        let left_out = |whole_key, reason| LeftOut { key_id: key_id.clone(), region: to.to_owned(), whole_key, reason };
-        if let Some((region, reason)) = silent.get_key_value(from).or_else(|| silent.get_key_value(to)) {
-            plan.silent_regions.insert(region.clone(), reason.clone());
-            plan.left_out.push(left_out(true, format!("{region} could not be read.")));
-            continue;
-        }
-        let Some(source) = replicas.get(from) else {
-            plan.left_out.push(left_out(true, format!("{from} has not installed the key yet.")));
-            continue;
-        };
-
-        let planner = Planner { options: &request.options, source, to, target: replicas.get(to) };
-        if let Some(obstacle) = planner.obstacle() {
-            plan.left_out.push(left_out(true, obstacle));
-            continue;
-        }
-        let Draft { steps, notes } = draft(client, &planner).await?;
-        plan.left_out.extend(notes.into_iter().map(|note| left_out(false, note)));
-        if !steps.is_empty() {
-            let region = client.known(to)?;
-            let effect = Arc::new(effect(client, &region, key_id, planner.target, &steps).await?);
-            let aliases = source.key.aliases.clone();
-            plan.changes.push(Change {
-                key_id: key_id.clone(),
-                aliases,
-                from: client.known(from)?,
-                region,
-                steps,
-                effect,
-            });
-        }
-    }
-    Ok(plan)
-}
-
-/// Looks up the aliases that only one side has for the key, and plans the steps.
-async fn draft(client: &Client, planner: &Planner<'_>) -> Result<Draft> {
-    let mut other_keys = BTreeMap::new();
-    for (alias, lacking) in planner.unshared_aliases() {
-        let found = alias_target(client, &client.known(lacking)?, &planner.source.arn_in(lacking, alias)).await?;
-        other_keys.extend(found.map(|key_id| (alias, key_id)));
-    }
-    Ok(planner.draft(&other_keys))
-}
-
-async fn effect(
-    client: &Client,
-    region: &RegionName,
-    key_id: &str,
-    target: Option<&Replica>,
-    steps: &[Step],
-) -> Result<Effect> {
-    let (proposed, grants_not_evaluated) = step::result_of(steps, target);
-    let request = ListKeyAccessRequest { key_id: key_id.to_owned(), proposed: Some(proposed), ..Default::default() };
-
-    let before = match target {
-        Some(_) => {
-            who_can::read(client, region, ListKeyAccessRequest { before_proposal: true, ..request.clone() })
-                .await?
-                .access
-        }
-        None => Vec::new(),
-    };
-    let after = who_can::read(client, region, request).await?.access;
-
-    Ok(Effect {
-        gains: who_can::beyond(&after, &before),
-        losses: who_can::beyond(&before, &after),
-        grants_not_evaluated,
-    })
 }
 
 fn serialise_shared<S: Serializer>(effect: &Arc<Effect>, serializer: S) -> Result<S::Ok, S::Error> {

@@ -78,7 +78,7 @@ fn verdict(replicas: &Replicas, period_ms: u64) -> Verdict {
     let is_recent = |replica: &Replica, time: u64| replica.properties.read_at_ms.saturating_sub(time) < period_ms;
     let is_used = |replica: &Replica| replica.properties.last_used_at_ms.is_some_and(|time| is_recent(replica, time));
     let is_new = |replica: &Replica| is_recent(replica, replica.properties.created_at_ms);
-    // A store that is younger than the key, as after a lost disk, does not know the earlier uses.
+    // After a lost disk, or after an older copy was put back, a store does not know the earlier uses.
     let has_gap = |replica: &Replica| {
         let since = replica.properties.tracked_since_ms;
         since > replica.properties.created_at_ms && is_recent(replica, since)

@@ -83,7 +83,7 @@ pub async fn list(client: &Client, key: &str, region: Option<&RegionName>) -> Re
 }
 
 /// Reads all pages of one Region's answer, which has no key state.
-pub(super) async fn read(
+pub(crate) async fn read(
     client: &Client,
     region: &RegionName,
     mut request: ListKeyAccessRequest,

@@ -1,9 +1,14 @@
 //! The result of a forecast, and the sentences with which every tool sums it up.
 
+use super::USUAL_PERIOD;
+use super::aliases::{self, KeyAliases};
+use super::repairs::Shortfall;
 use crate::text::{counted, grouped, span, time};
 use crate::{ClientError, Result, serialise};
+use kms_types::AccountId;
 use serde::Serialize;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Most uses that a plan names.
 const NAMED_MAX: usize = 10;
@@ -12,11 +17,11 @@ const NAMED_MAX: usize = 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// Another Region would serve each of its calls.
+    /// Another Region would serve each of its calls. Behind the agent, every other Region that holds the key would.
     Continues,
     /// A Region or a fact that could change the answer is missing.
     Unknown,
-    /// No other Region would serve one of its calls.
+    /// One of its calls would fail.
     Stops,
 }
 
@@ -30,12 +35,25 @@ pub struct Forecast {
     /// The worst verdicts come first, and then the most calls.
     pub uses: Vec<UseForecast>,
     /// Calls that their own Region refuses, and another one would serve.
-    pub allowed_elsewhere: Vec<Opening>,
+    pub allowed_elsewhere: Vec<Remark>,
+    /// Calls that their own Region has served in the period, and refuses today.
+    pub refused_at_home: Vec<Remark>,
+    /// Calls that only their own Region can serve, of callers that are not certainly applications.
+    pub only_at_home: Vec<Remark>,
     /// What could not be read or asked, as sentences.
     pub gaps: Vec<String>,
     /// Whether a gap is a Region that does not answer.
     #[serde(skip)]
     pub(super) is_unavailable: bool,
+    /// When the forecast began, in milliseconds since 1970.
+    #[serde(skip)]
+    pub(super) made_ms: u64,
+    /// Whether the period of a silent Region ends with its last record.
+    #[serde(skip)]
+    pub(super) ends_with_last_record: bool,
+    /// The aliases that several accounts have in one Region.
+    #[serde(skip)]
+    pub(super) shared_aliases: BTreeSet<String>,
 }
 
 /// The part of a Region's log that was read. It is shorter than asked if the log is.
@@ -68,11 +86,13 @@ pub struct UseForecast {
     pub key: String,
     /// The IDs of those keys.
     pub key_ids: Vec<String>,
+    /// Their aliases in home, by key ID.
+    pub key_aliases: KeyAliases,
     /// The name of the operation.
     pub operation: &'static str,
     /// Its calls in the period that home would still serve.
     pub calls: u64,
-    /// Those that no other Region would serve.
+    /// Those that would fail without home.
     pub stopped_calls: u64,
     /// The time of the last call, in milliseconds since 1970.
     #[serde(serialize_with = "serialise::time")]
@@ -81,14 +101,23 @@ pub struct UseForecast {
     pub verdict: Verdict,
     /// Why it does not continue.
     pub cause: Option<String>,
-    /// What removes that cause.
+    /// What removes that cause: sentences, a command, or sentences and then a command.
     pub repair: Option<String>,
     /// The verdict of each other Region on its own.
     pub regions: Vec<RegionVerdict>,
+    /// Whether home has recorded a check of the agent for the caller.
+    pub is_behind_agent: bool,
     /// Whether the caller was seen in another Region or behind the agent; `None` if that is unknown.
     pub is_seen_elsewhere: Option<bool>,
     /// Whether it is meant to stop.
     pub is_expected: bool,
+    /// Whether the operation reads or changes what belongs to one Region, as `CreateGrant` does.
+    #[serde(skip)]
+    pub is_regional: bool,
+    #[serde(skip)]
+    pub(super) key_accounts: Vec<AccountId>,
+    #[serde(skip)]
+    pub(super) shortfall: Option<Shortfall>,
 }
 
 /// What one Region would do with a use.
@@ -104,18 +133,33 @@ pub struct RegionVerdict {
     pub cause: Option<String>,
 }
 
-/// Calls that their own Region refuses, and others would serve.
+/// Calls that a forecast names, and that do not decide whether it passes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[expect(missing_docs, reason = "the members are those of UseForecast")]
-pub struct Opening {
+pub struct Remark {
     pub home: String,
     pub principal: String,
     pub caller: String,
     pub key: String,
+    pub key_ids: Vec<String>,
+    pub key_aliases: KeyAliases,
     pub operation: &'static str,
     pub calls: u64,
-    /// The Regions that would serve them.
+    #[serde(serialize_with = "serialise::time")]
+    pub last_call: Option<u64>,
+    /// Why they are named.
+    pub cause: String,
+    /// In [`Forecast::allowed_elsewhere`], the Regions that would serve them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub regions: Vec<String>,
+}
+
+impl Remark {
+    /// Returns the keys as [`UseForecast::key_label`] does.
+    #[must_use]
+    pub fn key_label(&self) -> String {
+        aliases::label(&self.key, &self.key_aliases)
+    }
 }
 
 impl Verdict {
@@ -137,10 +181,17 @@ impl UseForecast {
         self.verdict != Verdict::Continues && !self.is_expected
     }
 
+    /// Returns the keys for a table, with an alias beside a bare key ID.
+    #[must_use]
+    pub fn key_label(&self) -> String {
+        aliases::label(&self.key, &self.key_aliases)
+    }
+
     /// Returns caller, operation and key.
     #[must_use]
     pub fn name(&self) -> String {
-        let Self { caller, operation, key, .. } = self;
+        let Self { caller, operation, .. } = self;
+        let key = self.key_label();
         if key.is_empty() { format!("{caller}, {operation}") } else { format!("{caller}, {operation} with {key}") }
     }
 }
@@ -173,7 +224,37 @@ impl Forecast {
         }
 
         let calls = counted(grouped(self.read.iter().map(|period| period.calls).sum()), "call");
-        format!("{found}. Read: {calls} of the last {}.", span(self.since_ms))
+        let end = if self.ends_with_last_record { " on record" } else { "" };
+        format!("{found}. Read: {calls} of the last {}{end}.", span(self.since_ms))
+    }
+
+    /// Returns the lists that do not decide whether the forecast passes, each with its heading.
+    #[must_use]
+    pub fn remarks(&self) -> [(&'static str, &[Remark]); 3] {
+        [
+            ("Served in the period, but refused at home today", &self.refused_at_home),
+            ("Served only at home, for callers that manage keys or grants", &self.only_at_home),
+            ("Denied at home, but allowed elsewhere", &self.allowed_elsewhere),
+        ]
+    }
+
+    /// Returns the hours that reach from now back to the first record, if the usual period does not.
+    #[must_use]
+    pub fn hours_beyond_usual_period(&self) -> Option<u64> {
+        let first_ms = self.read.iter().filter_map(|period| period.from).min()?;
+        let age = Duration::from_millis(self.made_ms.saturating_sub(first_ms));
+        (age > USUAL_PERIOD).then(|| age.as_secs() / 3600 + 1)
+    }
+
+    pub(super) fn sort(&mut self) {
+        self.uses.sort_by_key(|usage| std::cmp::Reverse((usage.verdict, usage.calls)));
+    }
+
+    /// Returns the home, the key IDs and the aliases of each use and each remark.
+    pub(super) fn named_keys(&mut self) -> impl Iterator<Item = (&str, &[String], &mut KeyAliases)> {
+        let remarks = self.refused_at_home.iter_mut().chain(&mut self.only_at_home).chain(&mut self.allowed_elsewhere);
+        let remarks = remarks.map(|remark| (&*remark.home, &*remark.key_ids, &mut remark.key_aliases));
+        self.uses.iter_mut().map(|usage| (&*usage.home, &*usage.key_ids, &mut usage.key_aliases)).chain(remarks)
     }
 
     /// Returns the headline, the first uses that do not continue, and the gaps.
@@ -215,5 +296,20 @@ impl Forecast {
         } else {
             Ok(())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_region_that_died_long_ago_needs_a_longer_period() {
+        let hours = |age_minutes: u64| {
+            let period = Period { region: String::new(), is_mirrored: true, from: Some(0), to: Some(0), calls: 1 };
+            Forecast { made_ms: age_minutes * 60_000, read: vec![period], ..Forecast::default() }
+                .hours_beyond_usual_period()
+        };
+        assert_eq!([hours(24 * 60), hours(48 * 60 + 30)], [None, Some(49)]);
     }
 }

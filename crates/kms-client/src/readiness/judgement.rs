@@ -5,6 +5,7 @@ use super::{Verdict, trust};
 use kms_audit::{CallOutcome, RecordedCall};
 use kms_failover::Cause;
 use kms_proto::cluster::v1::{ReplayResult, ReplayedCall};
+use std::cmp::Reverse;
 
 /// A Region with its answer, if it has given one.
 pub(super) type Reply<'a> = (&'a str, Option<&'a ReplayedCall>);
@@ -15,15 +16,29 @@ pub(super) struct Finding {
     pub(super) region: String,
     pub(super) verdict: Verdict,
     pub(super) cause: Option<Cause>,
+    /// The position of the key that the cause is about.
+    pub(super) key_index: usize,
+}
+
+/// Why home refuses a call that it has served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    CallerGone,
+    GrantEnded,
+    KeyGone,
+    AliasMoved,
+    KeyState(String),
+    NoMaterial,
+    Policy,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Judgement {
     /// Home serves the call, with these keys.
     Use { key_ids: Vec<String>, findings: Vec<Finding> },
-    /// Home refuses the call, and these Regions would serve it.
-    Opening(Vec<String>),
-    /// No Region serves the call any more, or home no longer refuses it.
+    /// Home refuses the call. `refusal` is given if it has served it in the period. `serving` are the Regions that would.
+    Refused { refusal: Option<Refusal>, serving: Vec<String> },
+    /// Home has refused the call, and no longer does.
     Past,
 }
 
@@ -45,13 +60,15 @@ pub(super) fn of(call: &RecordedCall, (home, at_home): Reply<'_>, others: &[Repl
     let any = at_home.or_else(|| others.iter().find_map(|(_, reply)| *reply));
     let keys = keys_of(call, at_home, any);
     let is_deleted = |key: &Key<'_>| key.is_multi_region() && key.holders.is_some_and(<[_]>::is_empty);
-    if at_home.is_none() && keys.iter().any(is_deleted)
-        || any.is_some_and(|any| any.result() == ReplayResult::CallerGone)
-    {
-        return Judgement::Past;
+    let was_served = call.outcome() == CallOutcome::Served;
+    let refused = |refusal, serving| Judgement::Refused { refusal: was_served.then_some(refusal), serving };
+    if any.is_some_and(|any| any.result() == ReplayResult::CallerGone) {
+        return refused(Refusal::CallerGone, Vec::new());
+    }
+    if at_home.is_none() && keys.iter().any(is_deleted) {
+        return refused(Refusal::KeyGone, Vec::new());
     }
 
-    let was_served = call.outcome() == CallOutcome::Served;
     let is_served_today = match at_home.map(ReplayedCall::result) {
         None | Some(ReplayResult::MissingFact) => was_served,
         Some(result) => result == ReplayResult::Served,
@@ -61,7 +78,8 @@ pub(super) fn of(call: &RecordedCall, (home, at_home): Reply<'_>, others: &[Repl
     let findings = others.iter().map(|reply| {
         let finding = in_region(home, &keys, *reply, needs_renewal);
         // A caller that home denies may have the other Region's secret too, so a difference hides no opening.
-        match trust::difference(call, (home, at_home), *reply) {
+        let unsignable = Cause::UnknownAccessKey { is_session: call.session_began().is_some() };
+        match call.is_unsignable().then_some(unsignable).or_else(|| trust::difference(call, (home, at_home), *reply)) {
             Some(cause) if is_served_today && verdict_of(&cause) > finding.verdict => {
                 Finding { verdict: verdict_of(&cause), cause: Some(cause), ..finding }
             }
@@ -75,9 +93,58 @@ pub(super) fn of(call: &RecordedCall, (home, at_home): Reply<'_>, others: &[Repl
             key_ids: keys.iter().map(|key| key.id.clone()).collect(),
         };
     }
-    let serving: Vec<_> =
-        findings.filter(|finding| finding.verdict == Verdict::Continues).map(|finding| finding.region).collect();
-    if is_served_today || serving.is_empty() { Judgement::Past } else { Judgement::Opening(serving) }
+    if is_served_today {
+        return Judgement::Past;
+    }
+    let serving = findings.filter(|finding| finding.verdict == Verdict::Continues).map(|finding| finding.region);
+    refused(at_home.map_or(Refusal::Policy, Refusal::of), serving.collect())
+}
+
+/// Judges a call by its session alone. Returns `None` if one of these Regions would renew that session.
+pub(super) fn of_renewal(call: &RecordedCall, regions: &[Reply<'_>]) -> Option<Judgement> {
+    let mut findings = Vec::new();
+    for (region, reply) in regions {
+        let region = (*region).to_owned();
+        let cause = match (*reply)?.renewal() {
+            ReplayResult::UnknownCaller => Cause::NoRenewal { region: region.clone() },
+            ReplayResult::MissingFact => doubtful_renewal(&region),
+            _ => return None,
+        };
+        findings.push(Finding { region, verdict: verdict_of(&cause), cause: Some(cause), key_index: 0 });
+    }
+
+    let key_ids = call.keys()?.iter().map(|key| key.arn.key_id.to_string()).collect();
+    Some(Judgement::Use { key_ids, findings })
+}
+
+fn doubtful_renewal(region: &str) -> Cause {
+    Cause::MissingFact(format!("how it renews its session, because a policy may forbid that in {region}"))
+}
+
+impl Refusal {
+    fn of(at_home: &ReplayedCall) -> Self {
+        match at_home.result() {
+            ReplayResult::CallerGone | ReplayResult::UnknownCaller => Self::CallerGone,
+            ReplayResult::NoGrant => Self::GrantEnded,
+            ReplayResult::NoKey => Self::KeyGone,
+            ReplayResult::OtherAlias => Self::AliasMoved,
+            ReplayResult::KeyState => Self::KeyState(at_home.detail.clone()),
+            ReplayResult::NoMaterial => Self::NoMaterial,
+            _ => Self::Policy,
+        }
+    }
+
+    pub(super) fn sentence(&self, home: &str) -> String {
+        match self {
+            Self::CallerGone => "Its user or role is deleted or disabled.".to_owned(),
+            Self::GrantEnded => format!("Its grant in {home} has ended."),
+            Self::KeyGone => format!("{home} no longer has the key."),
+            Self::AliasMoved => format!("The alias no longer names this key in {home}."),
+            Self::KeyState(state) => Cause::KeyState { region: home.to_owned(), state: state.clone() }.to_string(),
+            Self::NoMaterial => Cause::NoMaterial { region: home.to_owned() }.to_string(),
+            Self::Policy => format!("A policy no longer allows it in {home}."),
+        }
+    }
 }
 
 fn keys_of<'a>(call: &RecordedCall, at_home: Option<&ReplayedCall>, any: Option<&'a ReplayedCall>) -> Vec<Key<'a>> {
@@ -97,7 +164,8 @@ fn keys_of<'a>(call: &RecordedCall, at_home: Option<&ReplayedCall>, any: Option<
 }
 
 fn in_region(home: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_renewal: bool) -> Finding {
-    let finding = |verdict, cause| Finding { region: region.to_owned(), verdict, cause };
+    let finding = |verdict, cause, key_index| Finding { region: region.to_owned(), verdict, cause, key_index };
+    let refuses_renewal = needs_renewal && reply.is_some_and(|reply| reply.renewal() == ReplayResult::UnknownCaller);
     let home = home.to_owned();
     let region = region.to_owned();
 
@@ -107,23 +175,26 @@ fn in_region(home: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_ren
         let cause = if !key.is_multi_region() || key.holders.is_some_and(|holders| holders.iter().eq([&home])) {
             Cause::NoReplica { key: key.name.clone(), home, is_multi_region: key.is_multi_region() }
         } else if key.holders.is_some_and(|holders| !holders.contains(&region)) {
-            Cause::NotInRegion { key: key.name.clone(), region }
+            // The agent passes over a Region without the key, but asks it for a session.
+            if refuses_renewal {
+                Cause::NoRenewal { region }
+            } else {
+                Cause::NotInRegion { key: key.name.clone(), region }
+            }
         } else if !used.is_empty() && used != key.id {
             Cause::AliasDiffers { alias: key.name.clone(), home, region }
         } else {
             continue;
         };
-        return finding(Verdict::Stops, Some(cause));
+        return finding(Verdict::Stops, Some(cause), index);
     }
 
-    let Some(reply) = reply else { return finding(Verdict::Unknown, Some(Cause::NoAnswer { region })) };
+    let Some(reply) = reply else { return finding(Verdict::Unknown, Some(Cause::NoAnswer { region }), 0) };
     let key = keys.get(reply.key_index as usize).map(|key| key.name.clone()).unwrap_or_default();
     let cause = match (reply.result(), reply.renewal()) {
-        (ReplayResult::Served, ReplayResult::UnknownCaller) if needs_renewal => Cause::NoRenewal { region },
-        (ReplayResult::Served, ReplayResult::MissingFact) if needs_renewal => Cause::MissingFact(format!(
-            "how it renews its session, because {region} denies an AssumeRole that is signed for it"
-        )),
-        (ReplayResult::Served, _) => return finding(Verdict::Continues, None),
+        (ReplayResult::Served, _) if refuses_renewal => Cause::NoRenewal { region },
+        (ReplayResult::Served, ReplayResult::MissingFact) if needs_renewal => doubtful_renewal(&region),
+        (ReplayResult::Served, _) => return finding(Verdict::Continues, None, 0),
         (ReplayResult::MissingFact, _) => Cause::MissingFact(reply.detail.clone()),
         (ReplayResult::CallerGone | ReplayResult::UnknownCaller, _) => Cause::UnknownCaller { region },
         (ReplayResult::NoKey, _) => Cause::NotInRegion { key, region },
@@ -136,7 +207,7 @@ fn in_region(home: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_ren
         (ReplayResult::TagsOrAliases, _) => Cause::TagsOrAliases { key, home, region },
         (ReplayResult::Denied, _) => Cause::Refused { region, code: "AccessDeniedException".to_owned() },
     };
-    finding(verdict_of(&cause), Some(cause))
+    finding(verdict_of(&cause), Some(cause), reply.key_index as usize)
 }
 
 const fn verdict_of(cause: &Cause) -> Verdict {
@@ -148,6 +219,14 @@ const fn verdict_of(cause: &Cause) -> Verdict {
 }
 
 impl Finding {
+    pub(super) fn stopped_by(cause: Cause, region: &str) -> Self {
+        Self { region: region.to_owned(), verdict: Verdict::Stops, cause: Some(cause), key_index: 0 }
+    }
+
+    pub(super) const fn lacks_key(&self) -> bool {
+        matches!(self.cause, Some(Cause::NoReplica { .. } | Cause::NotInRegion { .. }))
+    }
+
     /// Returns whether the Region has the key under the caller's name, and refuses. The agent asks no further one then.
     pub(super) fn is_refusal(&self) -> bool {
         let is_passed_over = matches!(
@@ -166,11 +245,11 @@ impl Finding {
     pub(super) fn best(findings: &[Self]) -> Self {
         let distance = |finding: &Self| match finding.cause {
             Some(Cause::NotInRegion { .. }) => 2,
-            Some(Cause::KeyState { .. }) => 1,
+            Some(Cause::KeyState { .. } | Cause::NoRenewal { .. }) => 1,
             _ => 0,
         };
         let Some(mut best) = findings.iter().min_by_key(|finding| (finding.verdict, distance(finding))).cloned() else {
-            return Self { region: String::new(), verdict: Verdict::Stops, cause: Some(Cause::NoOtherRegion) };
+            return Self::stopped_by(Cause::NoOtherRegion, "");
         };
 
         let lacks_grant =
@@ -184,12 +263,38 @@ impl Finding {
         best
     }
 
-    pub(super) fn repair(&self) -> Option<String> {
-        Some(match self.cause.as_ref()? {
-            Cause::NoReplica { key, is_multi_region: true, .. } => {
-                Cause::NotInRegion { key: key.clone(), region: self.region.clone() }.repair()
+    /// Returns the finding that decides about a call through the agent: the worst of a Region that holds the key.
+    ///
+    /// The agent may ask the Regions in any order, and asks none after a refusal. A missing alias can be a refusal too.
+    pub(super) fn behind_agent(findings: &[Self]) -> Self {
+        let best = Self::best(findings);
+        let holders = findings.iter().filter(|finding| !finding.lacks_key());
+        match holders.min_by_key(|finding| Reverse(finding.verdict)) {
+            Some(worst) if worst.verdict > best.verdict => worst.clone(),
+            Some(_) | None => best,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn behind_the_agent_every_holder_must_serve_in_any_order() {
+        let stops = |cause| Finding::stopped_by(cause, "eu");
+        let serves = Finding { verdict: Verdict::Continues, cause: None, ..stops(Cause::NoOtherRegion) };
+        let name = String::new;
+        for (other, verdict) in [
+            (stops(Cause::NotInRegion { key: name(), region: name() }), Verdict::Continues),
+            (stops(Cause::NoGrant { key: name(), home: name(), region: name() }), Verdict::Stops),
+            (stops(Cause::AliasDiffers { alias: name(), home: name(), region: name() }), Verdict::Stops),
+            (Finding { verdict: Verdict::Unknown, ..stops(Cause::NoAnswer { region: name() }) }, Verdict::Unknown),
+        ] {
+            for findings in [[other.clone(), serves.clone()], [serves.clone(), other.clone()]] {
+                assert_eq!(Finding::best(&findings).verdict, Verdict::Continues);
+                assert_eq!(Finding::behind_agent(&findings).verdict, verdict, "{other:?}");
             }
-            cause => cause.repair(),
-        })
+        }
     }
 }

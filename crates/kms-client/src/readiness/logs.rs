@@ -1,18 +1,20 @@
-//! Reads a period of a Region's audit log page by page: from the Region, and from a mirror what the Region lacks.
+//! Reads a period of a Region's audit log page by page, with the reader of [`crate::audit`].
 
-use crate::{Client, ClientError, Result};
-use kms_audit::{CallGroup, Filter, LogFiles, MirrorDirectory, Page, PageBounds, ReadLine, Search};
-use kms_proto::cluster::v1::{AuditCallGroup, AuditCursor, AuditFilter, AuditGrouping, AuditPage, SearchAuditRequest};
+use crate::audit::{OwnLogs, Sources};
+use crate::{Client, ClientError, Result, access};
+use kms_audit::{CallGroup, Day, Entry, Filter, History, Page, ReadLine, Reading, RecordGap};
+use kms_proto::cluster::v1::{ReplayCallsRequest, ReplayedCall};
 use kms_types::{RegionName, Timestamp};
-use std::collections::{BTreeSet, VecDeque};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
-use tonic::Streaming;
 
-/// Most records that a Region sends for one request.
-const RECORDS_PER_REQUEST: u32 = 10_000;
-const MIRROR_PAGE: PageBounds = PageBounds { records: 1_000, bytes: 2 << 20, lines: 20_000 };
+/// The present ARN of each user, by its unique ID.
+type UserArns = BTreeMap<String, String>;
 
 /// Where the logs of a cluster are.
 pub(super) struct Logs<'a> {
@@ -20,7 +22,10 @@ pub(super) struct Logs<'a> {
     /// The Regions that may hold keys.
     pub(super) regions: Vec<RegionName>,
     pub(super) silent: BTreeSet<RegionName>,
-    pub(super) mirror: Option<&'a Path>,
+    mirror: Option<&'a Path>,
+    users: Arc<UserArns>,
+    /// The history of each Region that was read, with its first day. The search for a session may need an earlier one.
+    histories: Mutex<BTreeMap<RegionName, (Day, Arc<History>)>>,
 }
 
 /// A record, or a group of records that mean the same.
@@ -34,231 +39,147 @@ pub(super) struct Line {
 }
 
 /// A reading in progress.
-pub(super) struct Log<'a> {
-    client: &'a Client,
-    region: &'a RegionName,
-    period_ms: Range<u64>,
-    source: Source,
-    /// `None` reads every record by itself.
-    tested: Option<BTreeSet<String>>,
+pub(super) struct Log {
+    /// `None` after the end.
+    reading: Option<Reading>,
+    users: Arc<UserArns>,
     emptied: BTreeSet<String>,
-    removed_before_ms: Option<u64>,
-    has_read_lines: bool,
+    gaps: Vec<RecordGap>,
 }
 
-enum Source {
-    Region {
-        stream: Option<Box<Streaming<AuditPage>>>,
-        after: Option<AuditCursor>,
-    },
-    /// A mirror has a further log for each lost disk.
-    Mirror {
-        search: Option<Box<Search>>,
-        copies: VecDeque<LogFiles>,
-        continues_in_region: bool,
-    },
-    Ended,
-}
+impl<'a> Logs<'a> {
+    pub(super) fn new(client: &'a Client, mirror: Option<&'a Path>) -> Self {
+        let (regions, silent) = (Vec::new(), BTreeSet::new());
+        Self { client, regions, silent, mirror, users: Arc::default(), histories: Mutex::default() }
+    }
 
-impl Logs<'_> {
-    pub(super) fn open<'a>(&'a self, region: &'a RegionName, period_ms: Range<u64>) -> Result<Log<'a>> {
-        let mirrored = self.mirror.map(|mirror| self.copies(mirror, region));
-        let continues_in_region = !self.silent.contains(region);
-        let copies = if continues_in_region {
-            // The forecast states where the records begin.
-            mirrored.and_then(Result::ok).unwrap_or_default()
-        } else {
-            mirrored.ok_or_else(|| {
-                ClientError::unavailable(format!("{region} does not answer, and no --mirror is given"))
-            })??
+    pub(super) fn answering(&self) -> impl Iterator<Item = &RegionName> {
+        self.regions.iter().filter(|region| !self.silent.contains(*region))
+    }
+
+    /// Lets all further lines have the present names of their users.
+    pub(super) async fn find_users(&mut self) -> Result<()> {
+        let Some(region) = self.answering().next() else { return Ok(()) };
+        self.users = Arc::new(access::user_arns(self.client, region).await?);
+        Ok(())
+    }
+
+    /// Asks a Region what it would do with some calls.
+    pub(super) async fn replay(&self, region: &RegionName, request: &ReplayCallsRequest) -> Result<Vec<ReplayedCall>> {
+        Ok(self.client.ask(region, self.client.access(region)?.replay_calls(request.clone())).await?.calls)
+    }
+
+    /// Begins to read a period. With `tested`, reads groups of equal calls where the log has summaries: these are the names
+    /// in the encryption context whose values must be exact.
+    pub(super) async fn open(
+        &self,
+        region: &RegionName,
+        period_ms: Range<u64>,
+        tested: Option<BTreeSet<String>>,
+    ) -> Result<Log> {
+        let from = Timestamp::from_millis(period_ms.start);
+        let filter = Filter { from: Some(from), to: Some(Timestamp::from_millis(period_ms.end)), ..Filter::default() };
+        let reading = self.history(region, Day::of(from)).await?.read(&filter, tested);
+        Ok(Log { reading: Some(reading), users: Arc::clone(&self.users), emptied: BTreeSet::new(), gaps: Vec::new() })
+    }
+
+    /// Returns the time of a log's last record. The reading of its calls reports any error.
+    pub(super) async fn last_record_ms(&self, region: &RegionName) -> Option<u64> {
+        let history = self.history(region, Day::of(Timestamp::default())).await.ok()?;
+        let (mut last, _gaps) =
+            spawn_blocking(move || history.tail(&Filter::default(), 1, &|| true)).await.ok()?.ok()?;
+        Some(last.pop()?.event.time.millis())
+    }
+
+    async fn history(&self, region: &RegionName, first_day: Day) -> Result<Arc<History>> {
+        if let Some((_, history)) = self.histories.lock().get(region).filter(|(known, _)| *known <= first_day) {
+            return Ok(Arc::clone(history));
+        }
+
+        let is_silent = self.silent.contains(region);
+        if is_silent && self.mirror.is_none() {
+            return Err(ClientError::unavailable(format!("{region} does not answer, and no --mirror is given")));
+        }
+        let sources = Sources {
+            own: if is_silent { OwnLogs::None } else { OwnLogs::Running(self.client.clone(), Handle::current()) },
+            mirror: self.mirror.map(Path::to_owned),
+            archives: Vec::new(),
+            cluster: Some(self.client.cluster_id().clone()),
         };
 
-        let source = Source::Mirror { search: None, copies, continues_in_region };
-        Ok(Log {
-            client: self.client,
-            region,
-            period_ms,
-            source,
-            tested: None,
-            emptied: BTreeSet::new(),
-            removed_before_ms: None,
-            has_read_lines: false,
-        })
-    }
-
-    fn copies(&self, mirror: &Path, region: &RegionName) -> Result<VecDeque<LogFiles>> {
-        let wrong = |reason: String| {
-            ClientError::unavailable(format!("{region} does not answer, and the mirror {} {reason}", mirror.display()))
-        };
-        let logs = MirrorDirectory::logs(mirror).map_err(|error| wrong(format!("cannot be read: {error}")))?;
-
-        let name = kms_audit::LogName::new(self.client.cluster_id().clone(), region.clone());
-        let copies: VecDeque<_> = logs.into_iter().map(|log| log.files).filter(|files| *files.log() == name).collect();
-        if copies.is_empty() { Err(wrong(format!("has no log of this cluster's {region}"))) } else { Ok(copies) }
+        let name = region.clone();
+        let history =
+            spawn_blocking(move || history_of(&sources, &name, first_day)).await.map_err(ClientError::caused_by)??;
+        self.histories.lock().insert(region.clone(), (first_day, Arc::clone(&history)));
+        Ok(history)
     }
 }
 
-impl Log<'_> {
-    /// Reads groups of equal calls where the log has summaries. `tested` are the names in the encryption context whose values
-    /// must be exact.
-    pub(super) fn with_groups(self, tested: BTreeSet<String>) -> Self {
-        Self { tested: Some(tested), ..self }
-    }
+fn history_of(sources: &Sources, region: &RegionName, first_day: Day) -> Result<Arc<History>> {
+    let open = |sources: &Sources| sources.histories(Some(region.as_str()), Some(first_day.start()));
+    let mut opened = match (open(sources), &sources.own) {
+        (Ok(opened), _) => opened,
+        // The gaps show whether the mirror was needed.
+        (Err(_), OwnLogs::Running(..)) if sources.mirror.is_some() => {
+            open(&Sources { mirror: None, ..sources.clone() })?
+        }
+        (Err(error), OwnLogs::Running(..)) => return Err(error),
+        (Err(error), _) => return Err(ClientError::unavailable(format!("{region} does not answer, and {error}"))),
+    };
 
+    if let Some((_, error)) = opened.unanswered.pop() {
+        return Err(error);
+    }
+    let no_log = || ClientError::unavailable(format!("{region} does not answer, and the mirror has no log of it"));
+    opened.logs.pop().ok_or_else(no_log)
+}
+
+impl Log {
     /// Returns the names in the encryption context whose values some of the lines so far lack.
     pub(super) const fn emptied(&self) -> &BTreeSet<String> {
         &self.emptied
     }
 
-    /// Returns the time at which the lines begin, if earlier records of the period were archived or have expired.
-    pub(super) const fn removed_before_ms(&self) -> Option<u64> {
-        self.removed_before_ms
+    /// Takes the gaps that the reading has passed since the last call.
+    pub(super) fn take_gaps(&mut self) -> Vec<RecordGap> {
+        std::mem::take(&mut self.gaps)
     }
 
     /// Returns the next lines, or `None` after the period.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Line>>> {
-        let Some(page) = self.next_page().await? else { return Ok(None) };
-        self.emptied.extend(page.emptied_context);
-        // What a Region has removed does not matter if its mirror has had those records.
-        if !self.has_read_lines {
-            self.removed_before_ms = self.removed_before_ms.or(page.removed_before_ms);
-        }
-        self.has_read_lines |= !page.groups.is_empty() || !page.records.is_empty();
+        let Some(mut reading) = self.reading.take() else { return Ok(None) };
+        let (entry, reading) =
+            spawn_blocking(move || (reading.next(), reading)).await.map_err(ClientError::caused_by)?;
+        let Some(entry) = entry.transpose()? else { return Ok(None) };
+        self.reading = Some(reading);
 
-        let mut lines = Vec::new();
-        for AuditCallGroup { record, calls, first_ms, last_ms } in page.groups {
-            lines.push(Line {
-                read: ReadLine::parse(&record).0,
-                calls,
-                first_ms,
-                last_ms,
-                bytes: record.len(),
-                is_group: true,
-            });
-        }
-        for text in page.records {
-            let (read, time) = ReadLine::parse(&text);
-            let time_ms = time.map_or(self.period_ms.start, Timestamp::millis);
-            lines.push(Line {
-                read,
-                calls: 1,
-                first_ms: time_ms,
-                last_ms: time_ms,
-                bytes: text.len(),
-                is_group: false,
-            });
-        }
+        let Page { found, groups, emptied, .. } = match entry {
+            Entry::Page(page) => page,
+            Entry::Gap(gap) => {
+                self.gaps.push(gap);
+                Page::default()
+            }
+        };
+        self.emptied.extend(emptied);
 
-        // With a filter on the end, a Region before version 0.5 would read the rest of its log.
-        if lines.last().is_some_and(|line| !line.is_group && line.last_ms >= self.period_ms.end) {
-            self.source = Source::Ended;
+        let of_groups =
+            groups.iter().map(|CallGroup { record, calls, first, last }| line(record, *calls, (*first, *last), true));
+        let of_records = found.iter().map(|found| line(&found.text, 1, (found.event.time, found.event.time), false));
+        let mut lines: Vec<Line> = of_groups.chain(of_records).collect();
+        for line in &mut lines {
+            line.read.rename_user(&self.users);
         }
         Ok(Some(lines))
     }
-
-    async fn next_page(&mut self) -> Result<Option<AuditPage>> {
-        let Self { client, region, .. } = *self;
-        match &mut self.source {
-            Source::Region { stream: stream @ None, after } => {
-                let request = SearchAuditRequest {
-                    filter: Some(AuditFilter { from_ms: Some(self.period_ms.start), ..AuditFilter::default() }),
-                    limit: RECORDS_PER_REQUEST,
-                    after: after.take(),
-                    grouping: self
-                        .tested
-                        .as_ref()
-                        .map(|tested| AuditGrouping { tested_context: tested.iter().cloned().collect() }),
-                };
-                *stream = Some(Box::new(client.ask(region, client.audit(region)?.search_audit(request)).await?));
-            }
-            Source::Region { stream: Some(stream), after } => {
-                if let Some(mut page) = next_page(client, region, stream).await? {
-                    *after = page.next.take();
-                    return Ok(Some(page));
-                }
-                self.source =
-                    after.take().map_or(Source::Ended, |after| Source::Region { stream: None, after: Some(after) });
-            }
-            Source::Mirror { search: search @ None, copies, continues_in_region } => {
-                let Some(files) = copies.pop_front() else {
-                    self.source =
-                        if *continues_in_region { Source::Region { stream: None, after: None } } else { Source::Ended };
-                    return Ok(Some(AuditPage::default()));
-                };
-
-                let mut filter =
-                    Filter { from: Some(Timestamp::from_millis(self.period_ms.start)), ..Filter::default() };
-                // The mirror's latest log is the Region's present one, unless the disk was lost since the mirror last ran.
-                if *continues_in_region && copies.is_empty() {
-                    filter.to = first_time(client, region, self.period_ms.start).await?;
-                }
-                let files = files.with_noted_archives().map_err(ClientError::caused_by)?;
-                let removed = files.removed_before(filter.from).map_err(ClientError::caused_by)?;
-                let mut begun = Search::new(files, filter);
-                if let Some(tested) = &self.tested {
-                    begun = begun.with_groups(tested.clone());
-                }
-                *search = Some(Box::new(begun));
-                return Ok(Some(AuditPage {
-                    removed_before_ms: removed.map(Timestamp::millis),
-                    ..AuditPage::default()
-                }));
-            }
-            Source::Mirror { search: slot, .. } => {
-                let Some(mut search) = slot.take() else { return Ok(None) };
-                let read = spawn_blocking(move || search.page(MIRROR_PAGE).map(|page| (search, page))).await;
-                let (search, page) = read.map_err(ClientError::caused_by)?.map_err(ClientError::caused_by)?;
-
-                let has_ended = page.ended;
-                let mut page = as_sent(page);
-                if !has_ended {
-                    *slot = Some(search);
-                } else if search.unreadable() > 0 {
-                    // An empty line is read as a missing record.
-                    page.records.push(String::new());
-                }
-                return Ok(Some(page));
-            }
-            Source::Ended => return Ok(None),
-        }
-        Ok(Some(AuditPage::default()))
-    }
 }
 
-/// Converts a page of the mirror into the form in which a Region sends one.
-fn as_sent(page: Page) -> AuditPage {
-    let group = |CallGroup { record, calls, first, last }| AuditCallGroup {
-        record,
+fn line(text: &str, calls: u64, (first, last): (Timestamp, Timestamp), is_group: bool) -> Line {
+    Line {
+        read: ReadLine::parse(text).0,
         calls,
         first_ms: first.millis(),
         last_ms: last.millis(),
-    };
-    AuditPage {
-        records: page.found.into_iter().map(|found| found.text).collect(),
-        groups: page.groups.into_iter().map(group).collect(),
-        emptied_context: page.emptied.into_iter().collect(),
-        ..AuditPage::default()
+        bytes: text.len(),
+        is_group,
     }
-}
-
-/// Returns the time of the first record that a Region itself has from `from_ms` on.
-async fn first_time(client: &Client, region: &RegionName, from_ms: u64) -> Result<Option<Timestamp>> {
-    let filter = AuditFilter { from_ms: Some(from_ms), ..AuditFilter::default() };
-    let request = SearchAuditRequest { filter: Some(filter), limit: 1, ..SearchAuditRequest::default() };
-    let mut stream = client.ask(region, client.audit(region)?.search_audit(request)).await?;
-
-    while let Some(page) = next_page(client, region, &mut stream).await? {
-        if let Some(first) = page.records.first() {
-            return Ok(ReadLine::parse(first).1);
-        }
-    }
-    Ok(None)
-}
-
-async fn next_page(
-    client: &Client,
-    region: &RegionName,
-    stream: &mut Streaming<AuditPage>,
-) -> Result<Option<AuditPage>> {
-    client.within(region, client.change_timeout(), async { stream.message().await.map(tonic::Response::new) }).await
 }

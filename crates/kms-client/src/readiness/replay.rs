@@ -2,13 +2,13 @@
 
 use super::logs::Line;
 use super::sessions::Sessions;
-use super::tally::{Count, Tally, key_names};
-use super::{DRILL_AGENT, Forecast, Period, Survey, judgement};
+use super::tally::{Count, Reading, Tally};
+use super::{DRILL_AGENT, Forecast, Period, Survey, callers, judgement};
 use crate::text::{counted, grouped, time};
 use crate::{ClientError, Event, Result};
 use futures::future::join_all;
-use kms_audit::{CallOutcome, ReadLine, RecordedCall};
-use kms_proto::cluster::v1::{ReplayCallsRequest, ReplayedCall, replay_calls_request};
+use kms_audit::{CallOutcome, CallerName, ReadLine, RecordGap, RecordedCall, RegionalCall};
+use kms_proto::cluster::v1::{ReplayCallsRequest, ReplayedCall};
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
@@ -16,9 +16,6 @@ use tokio::time::Instant;
 
 /// Records of different calls that wait for their replay, in bytes.
 const WAITING_BYTES_MAX: usize = 12 << 20;
-/// Calls and bytes after which a request ends.
-const REQUEST_CALLS: usize = 500;
-const REQUEST_BYTES: usize = 1 << 20;
 /// Subjects whose tested names are in memory. The list then begins again.
 const SUBJECTS_MAX: usize = 50_000;
 /// How far a Region's clock may be ahead of this machine's.
@@ -42,7 +39,7 @@ struct Replayer<'a> {
     /// The Regions that are not asked again.
     failures: BTreeMap<RegionName, ClientError>,
     unrecorded: u64,
-    removed_before_ms: Option<u64>,
+    missing: Vec<RecordGap>,
     tally: Tally,
 }
 
@@ -53,7 +50,8 @@ pub(super) async fn without<'a>(
     others: Vec<&'a RegionName>,
     forecast: &mut Forecast,
 ) {
-    let from_ms = survey.now_ms - forecast.since_ms;
+    let end_ms = survey.last_records_ms.get(home).copied().unwrap_or(survey.now_ms);
+    let from_ms = end_ms.saturating_sub(forecast.since_ms);
     let mut exact = BTreeSet::new();
     let (replayer, read) = loop {
         let mut replayer = Replayer::new(survey, home, others.clone());
@@ -68,7 +66,7 @@ pub(super) async fn without<'a>(
         exact.extend(lacking);
     };
 
-    let Replayer { period, failures, unrecorded, removed_before_ms, tally, .. } = replayer;
+    let Replayer { period, failures, unrecorded, missing, tally, .. } = replayer;
     let mut gaps = Vec::new();
     if let Err(error) = &read {
         gaps.push(format!("The calls of {home} could not be read: {error}."));
@@ -76,14 +74,11 @@ pub(super) async fn without<'a>(
     if unrecorded > 0 {
         gaps.push(format!("The log of {home} lacks at least {}.", counted(grouped(unrecorded), "call")));
     }
-    tally.finish(home.as_str(), gaps.is_empty(), forecast);
-    // The verdicts hold for the shorter period, which was read completely.
-    if let Some(before_ms) = removed_before_ms {
-        gaps.push(format!(
-            "The calls of {home} before {} were archived or have expired. Shorten --since, or name a --mirror that has them.",
-            time(before_ms)
-        ));
-    }
+    let reading =
+        Reading { home: home.as_str(), others: &others, is_complete: gaps.is_empty(), is_mirrored: period.is_mirrored };
+    tally.finish(&reading, forecast);
+    // The verdicts hold for the calls that were read.
+    gaps.extend(missing.iter().map(|gap| gap_sentence(home, gap)));
 
     forecast.is_unavailable |= failures.values().chain(read.as_ref().err()).any(ClientError::is_unavailable);
     forecast.gaps.extend(gaps);
@@ -91,6 +86,13 @@ pub(super) async fn without<'a>(
         format!("A Region did not replay the calls. {error}. It must answer, and run version 0.5 or later.")
     }));
     forecast.read.push(period);
+}
+
+/// Names records that no source has, and the ways to a forecast without that gap.
+pub(super) fn gap_sentence(region: &RegionName, gap: &RecordGap) -> String {
+    format!(
+        "In the log of {region}, {gap}. Shorten --since, or name a mirror or an archive that has them with --mirror."
+    )
 }
 
 impl<'a> Replayer<'a> {
@@ -109,7 +111,7 @@ impl<'a> Replayer<'a> {
             sessions: Sessions::default(),
             failures: BTreeMap::new(),
             unrecorded: 0,
-            removed_before_ms: None,
+            missing: Vec::new(),
             tally: Tally::default(),
         }
     }
@@ -122,13 +124,13 @@ impl<'a> Replayer<'a> {
     /// Reads the period with `exact` values of these names in the encryption context. Ends early if another name matters.
     async fn read(&mut self, from_ms: u64, exact: &BTreeSet<String>) -> Result<()> {
         let Survey { logs, now_ms, .. } = self.survey;
-        let mut log = logs.open(self.home, from_ms..now_ms + CLOCK_SKEW_MS)?.with_groups(exact.clone());
+        let mut log = logs.open(self.home, from_ms..now_ms + CLOCK_SKEW_MS, Some(exact.clone())).await?;
         let mut reported = Instant::now();
         let mut has_waiting_groups = false;
 
         while let Some(page) = log.next().await? {
             self.emptied.clone_from(log.emptied());
-            self.removed_before_ms = log.removed_before_ms();
+            self.missing.extend(log.take_gaps());
             // The groups show which values matter, so that fewer of the single records differ.
             let follows_groups = has_waiting_groups && page.first().is_some_and(|line| !line.is_group);
             if follows_groups || self.waiting_bytes >= WAITING_BYTES_MAX {
@@ -158,11 +160,12 @@ impl<'a> Replayer<'a> {
         self.period.from = Some(self.period.from.map_or(first_ms, |from| from.min(first_ms)));
         self.period.to = self.period.to.max(Some(last_ms));
 
+        let more = Count { calls, last_ms };
         let mut call = match read {
             ReadLine::Use(call) if call.outcome() != CallOutcome::Failed => call,
             ReadLine::Session(start) => return self.sessions.add(&start),
-            ReadLine::FailoverCheck(principal) => return self.tally.add_agent_user(principal),
-            ReadLine::Change(principal) => return self.tally.add_administrator(principal),
+            ReadLine::FailoverCheck(principal) => return self.tally.callers.add_agent_user(principal),
+            ReadLine::Regional(call) => return self.add_regional(call, more),
             ReadLine::Missing(missing) => return self.unrecorded += missing * calls,
             ReadLine::Use(_) | ReadLine::Other => return,
         };
@@ -170,28 +173,41 @@ impl<'a> Replayer<'a> {
             call.keep_context(|name| tested.contains(name));
         }
 
-        let more = Count { calls, last_ms };
         if let Some(count) = self.waiting.get_mut(&call) {
             count.add(more);
-        } else if self.is_wanted(&call) {
-            self.waiting_bytes += bytes;
-            self.waiting.insert(call, more);
-        } else {
+            self.period.calls += calls;
             return;
         }
-        self.period.calls += calls;
+        if call.user_agent().is_some_and(|agent| agent.starts_with(DRILL_AGENT)) {
+            return;
+        }
+
+        // Calls that the question leaves out also show who is an application.
+        if call.outcome() == CallOutcome::Served {
+            self.tally.callers.add_use(call.principal(), call.operation());
+        }
+        if call.is_via_agent() {
+            self.tally.callers.add_agent_user(call.principal().to_owned());
+        }
+        if self.survey.asks_about(&call) {
+            self.waiting_bytes += bytes;
+            self.waiting.insert(call, more);
+            self.period.calls += calls;
+        }
     }
 
-    fn is_wanted(&self, call: &RecordedCall) -> bool {
-        let Some(keys) = call.keys() else { return false };
-        let Survey { question, key_names: wanted, .. } = self.survey;
-        let mut names = keys.iter().map(|key| key.arn.key_id.to_string()).chain(key_names(&keys));
-        let is_caller =
-            |name: &String| super::expected::names_principal(name, call.principal()) || name == call.caller().0;
+    fn add_regional(&mut self, call: RegionalCall, count: Count) {
+        self.tally.callers.add_regional(&call, count.calls);
 
-        !call.user_agent().is_some_and(|agent| agent.starts_with(DRILL_AGENT))
-            && (wanted.is_empty() || names.any(|name| wanted.contains(&name)))
+        let Survey { question, key_names: wanted, .. } = self.survey;
+        let has_key = call.key.as_ref().is_some_and(|key| wanted.contains(&key.key_id.to_string()));
+        let is_caller = |name: &String| CallerName(name).means(&call.principal);
+        if !callers::is_of_tool(&call)
+            && (wanted.is_empty() || has_key)
             && question.principal.as_ref().is_none_or(is_caller)
+        {
+            self.tally.add_regional(call, count);
+        }
     }
 
     async fn replay_waiting(&mut self) {
@@ -204,27 +220,11 @@ impl<'a> Replayer<'a> {
 
         let mut rest = waiting.as_slice();
         while !rest.is_empty() {
-            let request = self.request_for(rest).await;
+            let request = self.sessions.request_for(rest, &self.survey.logs).await;
             let (batch, later) = rest.split_at(request.calls.len());
             self.replay(batch, &request).await;
             rest = later;
         }
-    }
-
-    /// Returns a request for as many of the first calls as fit.
-    async fn request_for(&mut self, calls: &[(RecordedCall, Count)]) -> ReplayCallsRequest {
-        let mut request = ReplayCallsRequest::default();
-        let mut bytes = 0;
-        for (call, _) in calls.iter().take(REQUEST_CALLS) {
-            let record = call.to_line();
-            let session_records = self.sessions.chain_of(call, &self.survey.logs).await;
-            bytes += record.len() + session_records.iter().map(String::len).sum::<usize>();
-            request.calls.push(replay_calls_request::Call { record, session_records });
-            if bytes >= REQUEST_BYTES {
-                break;
-            }
-        }
-        request
     }
 
     async fn replay(&mut self, batch: &[(RecordedCall, Count)], request: &ReplayCallsRequest) {
@@ -259,6 +259,6 @@ impl<'a> Replayer<'a> {
         if logs.silent.contains(region) || self.failures.contains_key(region) {
             return Ok(Vec::new());
         }
-        Ok(logs.client.ask(region, logs.client.access(region)?.replay_calls(request.clone())).await?.calls)
+        logs.replay(region, request).await
     }
 }

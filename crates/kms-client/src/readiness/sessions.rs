@@ -1,8 +1,10 @@
 //! Finds the records with which role sessions began. Only those have a session's policy and tags.
 
 use super::logs::Logs;
+use super::tally::Count;
 use crate::Result;
 use kms_audit::{ReadLine, RecordedCall};
+use kms_proto::cluster::v1::{ReplayCallsRequest, replay_calls_request};
 use kms_types::RegionName;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,6 +17,9 @@ const ENTRY_BYTES: usize = 200;
 const CHAIN_MAX: usize = 5;
 /// A session's record is written within this time after the start that it states.
 const RECORDED_WITHIN_MS: u64 = 12_000;
+/// Calls and bytes after which a request ends.
+const REQUEST_CALLS: usize = 500;
+const REQUEST_BYTES: usize = 1 << 20;
 
 /// Records by the session's access key. An empty one was searched in vain.
 #[derive(Default)]
@@ -46,8 +51,24 @@ impl Sessions {
         }
     }
 
+    /// Returns a request for as many of the first calls as fit, each with the starts of its sessions.
+    pub(super) async fn request_for(&mut self, calls: &[(RecordedCall, Count)], logs: &Logs<'_>) -> ReplayCallsRequest {
+        let mut request = ReplayCallsRequest::default();
+        let mut bytes = 0;
+        for (call, _) in calls.iter().take(REQUEST_CALLS) {
+            let record = call.to_line();
+            let session_records = self.chain_of(call, logs).await;
+            bytes += record.len() + session_records.iter().map(String::len).sum::<usize>();
+            request.calls.push(replay_calls_request::Call { record, session_records });
+            if bytes >= REQUEST_BYTES {
+                break;
+            }
+        }
+        request
+    }
+
     /// Returns the starts of a call's session and of the sessions that led to it.
-    pub(super) async fn chain_of(&mut self, call: &RecordedCall, logs: &Logs<'_>) -> Vec<String> {
+    async fn chain_of(&mut self, call: &RecordedCall, logs: &Logs<'_>) -> Vec<String> {
         let mut chain = Vec::new();
         let mut record = self.start_of(call, logs).await;
         while chain.len() < CHAIN_MAX
@@ -60,7 +81,7 @@ impl Sessions {
     }
 
     /// Returns the start of a call's session, or an empty text. Any Region may have issued it, also before the period.
-    async fn start_of(&mut self, call: &RecordedCall, logs: &Logs<'_>) -> Arc<str> {
+    pub(super) async fn start_of(&mut self, call: &RecordedCall, logs: &Logs<'_>) -> Arc<str> {
         let Some((access_key, began)) = call.access_key().zip(call.session_began()) else { return Arc::default() };
         let began_ms = began.parse::<jiff::Timestamp>().ok().and_then(|time| u64::try_from(time.as_millisecond()).ok());
 
@@ -81,7 +102,7 @@ impl Sessions {
     }
 
     async fn search(&mut self, logs: &Logs<'_>, region: &RegionName, access_key: &str, began_ms: u64) -> Result<bool> {
-        let mut log = logs.open(region, began_ms..began_ms + RECORDED_WITHIN_MS)?;
+        let mut log = logs.open(region, began_ms..began_ms + RECORDED_WITHIN_MS, None).await?;
         while let Some(page) = log.next().await? {
             for line in page {
                 if let ReadLine::Session(start) = line.read {

@@ -1,15 +1,19 @@
 //! Sums the judgements about calls up by use. A use is as bad as its worst call. No I/O and no clock.
 
-use super::judgement::{Finding, Judgement};
-use super::{Forecast, Opening, RegionVerdict, UseForecast, Verdict};
+use super::callers::{Callers, Kind, is_about_grant};
+use super::judgement::{Finding, Judgement, Refusal};
+use super::repairs::Shortfall;
+use super::{Forecast, RegionVerdict, Remark, UseForecast, Verdict};
 use crate::text::grouped;
-use kms_audit::{RecordedCall, RecordedKey};
+use kms_audit::{RecordedCall, RecordedKey, RegionalCall};
 use kms_failover::{Cause, Use, caller_name};
-use kms_types::{AliasArn, KeyRef};
+use kms_types::{AccountId, AliasArn, KeyRef, KmsOperation, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most uses of one Region in a forecast, which bounds its memory.
 const USES_MAX: usize = 100_000;
+/// Fewest ended grants on a key that show a job's runs although a copy exists. A single one is rather a revocation.
+const RUNS_MIN: u64 = 2;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Count {
@@ -35,57 +39,87 @@ pub fn key_names(keys: &[RecordedKey<'_>]) -> Vec<String> {
     keys.iter().map(name).collect()
 }
 
+/// A use, whose caller is an ARN, with the accounts of its keys. Two accounts can have the same alias.
+type Key = (Use, Vec<AccountId>);
+
+/// The calls of a use that home serves.
 struct Sum {
     count: Count,
     key_ids: Vec<String>,
-    stopped_calls: u64,
-    worst: Finding,
+    /// The result for a program that tries every Region, and for one behind the agent. Only the whole log shows which applies.
+    direct: Outcome,
+    behind_agent: Outcome,
     regions: Vec<Finding>,
     depends_on_context: bool,
+    /// Whether a grant has allowed one of the calls at home.
+    is_by_grant: bool,
 }
 
-/// A use, whose caller is an ARN, with the accounts of its keys. Two accounts can have the same alias.
-type Key = (Use, Vec<kms_types::AccountId>);
+#[derive(Clone)]
+struct Outcome {
+    worst: Finding,
+    stopped_calls: u64,
+}
+
+/// Calls that do not count as a use.
+struct Aside<T> {
+    count: Count,
+    key_ids: Vec<String>,
+    detail: T,
+}
 
 #[derive(Default)]
 pub(super) struct Tally {
+    pub(super) callers: Callers,
     uses: BTreeMap<Key, Sum>,
-    openings: BTreeMap<Key, (u64, BTreeSet<String>)>,
-    behind_agent: BTreeSet<String>,
-    administrators: BTreeSet<String>,
+    /// Calls that home has served and refuses today, with the reason for the latest.
+    refused: BTreeMap<Key, Aside<Refusal>>,
+    /// Calls that home refuses, with the Regions that would serve them.
+    openings: BTreeMap<Key, Aside<BTreeSet<String>>>,
+    regional: BTreeMap<Key, Aside<KmsOperation>>,
     has_overflowed: bool,
 }
 
+/// What a tally is finished with.
+pub(super) struct Reading<'a> {
+    pub(super) home: &'a str,
+    pub(super) others: &'a [&'a RegionName],
+    /// Whether every call of the period was read.
+    pub(super) is_complete: bool,
+    /// Whether the calls are a mirror's, so that home has not confirmed that it still serves them.
+    pub(super) is_mirrored: bool,
+}
+
 impl Tally {
-    pub(super) fn add_agent_user(&mut self, principal: String) {
-        self.behind_agent.insert(principal);
-    }
-
-    pub(super) fn add_administrator(&mut self, principal: String) {
-        self.administrators.insert(principal);
-    }
-
     /// Adds equal calls. They must come in the order of their last times.
     pub(super) fn add(&mut self, call: &RecordedCall, count: Count, judgement: Judgement, depends_on_context: bool) {
         let Some((operation, keys)) = call.operation().zip(call.keys()) else { return };
         let usage = Use { caller: call.principal().to_owned(), keys: key_names(&keys), operation: operation.name() };
         let key = (usage, keys.iter().map(|key| key.arn.account).collect());
-        if self.uses.len() + self.openings.len() >= USES_MAX && !self.uses.contains_key(&key) {
-            self.has_overflowed = true;
+        if !self.has_room_for(&key) {
             return;
         }
 
         match judgement {
             Judgement::Past => {}
-            Judgement::Opening(regions) => {
-                let (calls, all) = self.openings.entry(key).or_default();
-                *calls += count.calls;
-                all.extend(regions);
+            Judgement::Refused { refusal, serving } => {
+                let key_ids: Vec<String> = keys.iter().map(|key| key.arn.key_id.to_string()).collect();
+                if !serving.is_empty() {
+                    add_aside(&mut self.openings, key.clone(), count, &key_ids, BTreeSet::new()).extend(serving);
+                }
+                if let Some(refusal) = refusal {
+                    self.callers.set_gone(call.principal(), refusal == Refusal::CallerGone);
+                    let latest = add_aside(&mut self.refused, key, count, &key_ids, refusal.clone());
+                    *latest = refusal;
+                }
             }
             Judgement::Use { key_ids, findings } => {
-                let worst = Finding::best(&findings);
-                let stopped_calls = if worst.verdict == Verdict::Stops { count.calls } else { 0 };
-                let mut sum = Sum { count, key_ids, stopped_calls, worst, regions: findings, depends_on_context };
+                self.callers.set_gone(call.principal(), false);
+                let direct = Outcome::of(Finding::best(&findings), count);
+                let behind_agent = Outcome::of(Finding::behind_agent(&findings), count);
+                let is_by_grant = call.rule() == "Grant";
+                let mut sum =
+                    Sum { count, key_ids, direct, behind_agent, regions: findings, depends_on_context, is_by_grant };
                 if let Some(earlier) = self.uses.remove(&key) {
                     sum.include(earlier);
                 }
@@ -94,30 +128,34 @@ impl Tally {
         }
     }
 
-    /// Adds the result to a forecast. `is_complete` says whether every call of the period was read.
-    pub(super) fn finish(self, home: &str, is_complete: bool, forecast: &mut Forecast) {
-        // Terraform and consoles describe every key, and need none of them during an outage.
-        let working = self.uses.iter().filter(|((usage, _), _)| usage.operation != "DescribeKey");
-        let working: BTreeSet<_> =
-            working.flat_map(|((usage, _), sum)| sum.key_ids.iter().map(move |id| (&usage.caller, id))).collect();
-
-        for ((usage, _), sum) in &self.uses {
-            let is_working = sum.key_ids.iter().all(|id| working.contains(&(&usage.caller, id)));
-            if is_working || !self.administrators.contains(&usage.caller) {
-                let is_seen_elsewhere = self.behind_agent.contains(&usage.caller).then_some(true);
-                forecast.uses.push(UseForecast { is_seen_elsewhere, ..sum.forecast(home, usage, is_complete) });
-            }
+    /// Adds equal calls that only home can serve.
+    pub(super) fn add_regional(&mut self, call: RegionalCall, count: Count) {
+        let key_ids: Vec<String> = call.key.iter().map(|key| key.key_id.to_string()).collect();
+        let usage = Use { caller: call.principal, keys: key_ids.clone(), operation: call.operation.name() };
+        let key = (usage, call.key.iter().map(|key| key.account).collect());
+        if self.has_room_for(&key) {
+            add_aside(&mut self.regional, key, count, &key_ids, call.operation);
         }
-        for ((usage, _), (calls, regions)) in self.openings {
-            forecast.allowed_elsewhere.push(Opening {
-                home: home.to_owned(),
-                caller: caller_name(&usage.caller),
-                principal: usage.caller,
-                key: usage.keys.join(" to "),
-                operation: usage.operation,
-                calls,
-                regions: regions.into_iter().collect(),
-            });
+    }
+
+    fn has_room_for(&mut self, key: &Key) -> bool {
+        let entries = self.uses.len() + self.refused.len() + self.openings.len() + self.regional.len();
+        let has_room = entries < USES_MAX || self.uses.contains_key(key);
+        self.has_overflowed |= !has_room;
+        has_room
+    }
+
+    /// Adds the result to a forecast.
+    pub(super) fn finish(self, reading: &Reading<'_>, forecast: &mut Forecast) {
+        let home = reading.home;
+        self.list_uses(reading, forecast);
+        self.list_refused(reading, forecast);
+        self.list_regional(reading, forecast);
+
+        for (key, opening) in &self.openings {
+            let regions = Vec::from_iter(opening.detail.iter().cloned());
+            let cause = format!("{home} refuses it, and {} would allow it.", regions.join(" and "));
+            forecast.allowed_elsewhere.push(Remark { regions, ..opening.remark(home, key, cause) });
         }
         if self.has_overflowed {
             forecast.gaps.push(format!(
@@ -125,6 +163,128 @@ impl Tally {
                 grouped(USES_MAX as u64)
             ));
         }
+    }
+
+    fn list_uses(&self, reading: &Reading<'_>, forecast: &mut Forecast) {
+        let working = self.uses.iter().filter(|((usage, _), _)| usage.operation != "DescribeKey");
+        let working: BTreeSet<_> =
+            working.flat_map(|((usage, _), sum)| sum.key_ids.iter().map(move |id| (&usage.caller, id))).collect();
+
+        for (key, sum) in &self.uses {
+            // Scanners, Terraform and consoles describe every key, and need none of them during an outage.
+            let caller = &key.0.caller;
+            let is_working = sum.key_ids.iter().all(|id| working.contains(&(caller, id)));
+            if (is_working || self.callers.kind(caller) == Kind::Application) && !self.awaits_grant(key) {
+                forecast.uses.push(sum.forecast(reading, key, &self.callers));
+            }
+        }
+    }
+
+    fn list_refused(&self, reading: &Reading<'_>, forecast: &mut Forecast) {
+        let home = reading.home;
+        for (key, refused) in &self.refused {
+            if key.0.operation == "DescribeKey" && self.callers.kind(&key.0.caller) != Kind::Application {
+                continue;
+            }
+
+            if self.awaits_grant(key) {
+                let sum = refused.stopped_by(&Cause::ShortLivedGrant { home: home.to_owned() }, reading);
+                forecast.uses.push(sum.forecast(reading, key, &self.callers));
+            } else {
+                forecast.refused_at_home.push(refused.remark(home, key, refused.detail.sentence(home)));
+            }
+        }
+    }
+
+    /// Returns whether a use is a job's, which needs a new grant for each run. Most of its calls then had a grant that has
+    /// ended, also while a run is in progress.
+    fn awaits_grant(&self, key: &Key) -> bool {
+        let Some(refused) = self.refused.get(key) else { return false };
+        let served = self.uses.get(key).map_or(0, |sum| sum.count.calls);
+        let runs_min = if self.openings.contains_key(key) || served > 0 { RUNS_MIN } else { 1 };
+
+        refused.detail == Refusal::GrantEnded
+            && refused.count.calls > served
+            && refused.key_ids.iter().any(|id| self.callers.short_lived_grants(id) >= runs_min)
+    }
+
+    fn list_regional(&self, reading: &Reading<'_>, forecast: &mut Forecast) {
+        for (key, calls) in &self.regional {
+            let cause = Cause::OnlyAtHome { operation: key.0.operation, home: reading.home.to_owned() };
+            match self.callers.kind(&key.0.caller) {
+                Kind::Application => {
+                    let usage = calls.stopped_by(&cause, reading).forecast(reading, key, &self.callers);
+                    forecast.uses.push(UseForecast { is_regional: true, ..usage });
+                }
+                Kind::Granter if !is_about_grant(calls.detail) => {}
+                Kind::Administrator | Kind::Granter => {
+                    forecast.only_at_home.push(calls.remark(reading.home, key, cause.to_string()));
+                }
+                Kind::Other => {}
+            }
+        }
+    }
+}
+
+/// Counts calls, and returns the detail of their entry. A new entry gets `detail`.
+fn add_aside<'a, T>(
+    all: &'a mut BTreeMap<Key, Aside<T>>,
+    key: Key,
+    count: Count,
+    key_ids: &[String],
+    detail: T,
+) -> &'a mut T {
+    let aside = all.entry(key).or_insert_with(|| Aside { count: Count::default(), key_ids: key_ids.to_vec(), detail });
+    aside.count.add(count);
+    &mut aside.detail
+}
+
+impl<T> Aside<T> {
+    fn remark(&self, home: &str, (usage, _): &Key, cause: String) -> Remark {
+        Remark {
+            home: home.to_owned(),
+            principal: usage.caller.clone(),
+            caller: caller_name(&usage.caller),
+            key: usage.keys.join(" to "),
+            key_ids: self.key_ids.clone(),
+            key_aliases: BTreeMap::new(),
+            operation: usage.operation,
+            calls: self.count.calls,
+            last_call: Some(self.count.last_ms),
+            cause,
+            regions: Vec::new(),
+        }
+    }
+
+    /// Returns these calls as a use that no other Region serves.
+    fn stopped_by(&self, cause: &Cause, reading: &Reading<'_>) -> Sum {
+        let outcome = Outcome::of(Finding::stopped_by(cause.clone(), ""), self.count);
+        Sum {
+            count: self.count,
+            key_ids: self.key_ids.clone(),
+            direct: outcome.clone(),
+            behind_agent: outcome,
+            regions: reading.others.iter().map(|region| Finding::stopped_by(cause.clone(), region.as_str())).collect(),
+            depends_on_context: false,
+            is_by_grant: false,
+        }
+    }
+}
+
+impl Outcome {
+    fn of(worst: Finding, count: Count) -> Self {
+        Self { stopped_calls: if worst.verdict == Verdict::Stops { count.calls } else { 0 }, worst }
+    }
+
+    fn include(&mut self, earlier: Self) {
+        self.stopped_calls += earlier.stopped_calls;
+        keep_worse(&mut self.worst, earlier.worst);
+    }
+}
+
+fn keep_worse(own: &mut Finding, other: Finding) {
+    if other.verdict > own.verdict {
+        *own = other;
     }
 }
 
@@ -136,22 +296,41 @@ impl Sum {
             return;
         }
 
-        self.stopped_calls += earlier.stopped_calls;
         self.depends_on_context |= earlier.depends_on_context;
-        let own = self.regions.iter_mut().chain([&mut self.worst]);
-        for (own, other) in own.zip(earlier.regions.into_iter().chain([earlier.worst])) {
-            if other.verdict > own.verdict {
-                *own = other;
-            }
+        self.is_by_grant |= earlier.is_by_grant;
+        self.direct.include(earlier.direct);
+        self.behind_agent.include(earlier.behind_agent);
+        for (own, other) in self.regions.iter_mut().zip(earlier.regions) {
+            keep_worse(own, other);
         }
     }
 
-    fn forecast(&self, home: &str, usage: &Use, is_complete: bool) -> UseForecast {
-        let mut worst = self.worst.clone();
-        if worst.verdict == Verdict::Continues && self.depends_on_context && !is_complete {
+    fn may_be_job(&self, callers: &Callers) -> bool {
+        self.is_by_grant && self.key_ids.iter().any(|id| callers.short_lived_grants(id) >= RUNS_MIN)
+    }
+
+    /// Returns a fact that is not on record, and that could stop the use although other Regions serve its calls.
+    fn doubt(&self, reading: &Reading<'_>, callers: &Callers) -> Option<String> {
+        if self.depends_on_context && !reading.is_complete {
+            return Some("the encryption contexts of the calls that were not read".to_owned());
+        }
+
+        // Another Region may have the copy of an earlier run's grant, while the next run waits for a new one.
+        if self.may_be_job(callers) && reading.is_mirrored {
+            return Some(format!("whether it needs a new grant from {} for each run", reading.home));
+        }
+        None
+    }
+
+    fn forecast(&self, reading: &Reading<'_>, (usage, accounts): &Key, callers: &Callers) -> UseForecast {
+        let is_behind_agent = callers.is_behind_agent(&usage.caller);
+        let Outcome { mut worst, stopped_calls } =
+            if is_behind_agent { &self.behind_agent } else { &self.direct }.clone();
+        if worst.verdict == Verdict::Continues
+            && let Some(fact) = self.doubt(reading, callers)
+        {
             worst.verdict = Verdict::Unknown;
-            worst.cause =
-                Some(Cause::MissingFact("the encryption contexts of the calls that were not read".to_owned()));
+            worst.cause = Some(Cause::MissingFact(fact));
         }
 
         let region = |finding: &Finding| RegionVerdict {
@@ -161,21 +340,26 @@ impl Sum {
             cause: finding.cause.as_ref().map(Cause::to_string),
         };
         UseForecast {
-            home: home.to_owned(),
+            home: reading.home.to_owned(),
             principal: usage.caller.clone(),
             caller: caller_name(&usage.caller),
             key: usage.keys.join(" to "),
             key_ids: self.key_ids.clone(),
+            key_aliases: BTreeMap::new(),
             operation: usage.operation,
             calls: self.count.calls,
-            stopped_calls: self.stopped_calls,
+            stopped_calls,
             last_call: Some(self.count.last_ms),
             verdict: worst.verdict,
             cause: worst.cause.as_ref().map(Cause::to_string),
-            repair: worst.repair(),
+            repair: worst.cause.as_ref().map(Cause::repair),
             regions: self.regions.iter().map(region).collect(),
-            is_seen_elsewhere: None,
+            is_behind_agent,
+            is_seen_elsewhere: is_behind_agent.then_some(true),
             is_expected: false,
+            is_regional: false,
+            key_accounts: accounts.clone(),
+            shortfall: Shortfall::of(&worst, &self.regions, self.may_be_job(callers)),
         }
     }
 }

@@ -6,11 +6,10 @@ use crate::parts::{Badge, Command, Select, date, grouped, link, unknown_since};
 use crate::visit::{Fields, Visit};
 use askama::Template;
 use axum::response::Response;
-use kms_audit::{Event, WantedOutcome};
+use kms_audit::{CallerName, Event, Filter, WantedOutcome, event_name};
 use kms_client::keys::{aliases, is_alias};
 use kms_client::watch::{Snapshot, Watched};
-use kms_proto::cluster::v1::AuditFilter;
-use kms_types::KeyRef;
+use kms_types::{KeyId, KeyRef, Timestamp};
 
 /// The fields of the form, and the flags of `audit search` that they stand in for.
 const FILTERS: [(&str, &str); 8] = [
@@ -99,43 +98,46 @@ pub(crate) async fn show(visit: Visit) -> Response {
     visit.page("Audit", "audit", &page)
 }
 
-fn filter(query: &Fields, snapshot: &Snapshot) -> Result<AuditFilter, String> {
-    let time = |name: &str| match query.get(name) {
-        "" => Ok(None),
-        text => match text.parse::<jiff::Timestamp>() {
-            Ok(time) => Ok(Some(u64::try_from(time.as_millisecond()).unwrap_or_default())),
-            Err(_form) => Err(format!("{text} is not a time; write it like 2026-11-28T17:00:00Z")),
-        },
-    };
-    let key_id = match query.get("key") {
-        "" => String::new(),
-        alias if is_alias(alias) => {
-            let (mut targets, wanted) = (snapshot.targets_of(alias), query.get("region"));
-            targets.retain(|(region, _)| wanted.is_empty() || region == wanted);
-            aliases::only_key(alias, &targets).map_err(|error| error.to_string())?
-        }
-        text => {
-            key_id(text).ok_or_else(|| format!("{text} is not a key ID, a key ARN or an alias such as alias/orders"))?
-        }
-    };
-    let [principal, operation, outcome, request_id] =
-        ["principal", "operation", "outcome", "request"].map(|name| query.get(name).to_owned());
-    Ok(AuditFilter {
+fn filter(query: &Fields, snapshot: &Snapshot) -> Result<Filter, String> {
+    let given = |name: &str| Some(query.get(name)).filter(|text| !text.is_empty());
+    let caller = |text| CallerName::parse(text).map(|name| name.0.to_owned()).map_err(|why| format!("{text}: {why}"));
+    let operation = |text| event_name(text).map(str::to_owned).map_err(|why| format!("{text}: {why}"));
+
+    Ok(Filter {
+        key: given("key").map(|text| named_key(text, query.get("region"), snapshot)).transpose()?,
+        principal: given("principal").map(caller).transpose()?,
+        operation: given("operation").map(operation).transpose()?,
+        from: given("from").map(time).transpose()?,
+        to: given("to").map(time).transpose()?,
+        outcome: given("outcome").map(WantedOutcome::parse),
+        request_id: given("request").map(str::to_owned),
         only_failovers: false,
-        key_id,
-        principal,
-        operation,
-        outcome,
-        request_id,
-        from_ms: time("from")?,
-        to_ms: time("to")?,
     })
 }
 
-fn key_id(text: &str) -> Option<String> {
+fn time(text: &str) -> Result<Timestamp, String> {
+    match text.parse::<jiff::Timestamp>() {
+        Ok(time) => Ok(Timestamp::from_millis(u64::try_from(time.as_millisecond()).unwrap_or_default())),
+        Err(_form) => Err(format!("{text} is not a time; write it like 2026-11-28T17:00:00Z")),
+    }
+}
+
+/// Returns the key that a text names. An alias is looked up in `region`, or in all Regions if that is empty.
+fn named_key(text: &str, region: &str, snapshot: &Snapshot) -> Result<KeyId, String> {
+    let mut named = text.to_owned();
+    if is_alias(text) {
+        let mut targets = snapshot.targets_of(text);
+        targets.retain(|(name, _)| region.is_empty() || name == region);
+        named = aliases::only_key(text, &targets).map_err(|error| error.to_string())?;
+    }
+
+    key_id(&named).ok_or_else(|| format!("{text} is not a key ID, a key ARN or an alias such as alias/orders"))
+}
+
+fn key_id(text: &str) -> Option<KeyId> {
     match KeyRef::parse(text).ok()? {
-        KeyRef::Id(key_id) => Some(key_id.to_string()),
-        KeyRef::Arn(arn) => Some(arn.key_id.to_string()),
+        KeyRef::Id(key_id) => Some(key_id),
+        KeyRef::Arn(arn) => Some(arn.key_id),
         KeyRef::Alias(_) | KeyRef::AliasArn(_) => None,
     }
 }
@@ -164,7 +166,7 @@ fn log(region: &Watched) -> Log {
 }
 
 fn record(event: Event, line: &str, snapshot: &Snapshot) -> Record {
-    let key = event.resources.iter().find_map(|arn| key_id(arn)).unwrap_or_default();
+    let key = event.resources.iter().find_map(|arn| key_id(arn)).map(|key| key.to_string()).unwrap_or_default();
     let caller = event.principal.strip_prefix("arn:").and_then(|rest| rest.splitn(5, ':').nth(4));
     let is_denied = WantedOutcome::Denied.admits(event.error_code.as_deref()) && event.source.starts_with("kms.");
     Record {

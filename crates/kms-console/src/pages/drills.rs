@@ -118,6 +118,10 @@ async fn drill(visit: &Visit, found: &Found) -> Drill {
         let applications = kms_client::text::counted(checked.stopped_applications, "application");
         badges.push(Badge::warn(format!("{applications} did not fail over")));
     }
+    if checked.unproven_applications > 0 {
+        let applications = kms_client::text::counted(checked.unproven_applications, "application");
+        badges.push(Badge::warn(format!("{applications} not proven")));
+    }
     Drill {
         badges,
         text: format!("Drill {}, signed by {} at {}.", checked.drill, checked.signed_by, date(checked.signed_at_ms)),

@@ -1,5 +1,6 @@
 //! The overview: the two verdicts, the Regions with their links, and what needs attention.
 
+use super::readiness::last_forecast;
 use crate::chart::Chart;
 use crate::diagram::{Diagram, role};
 use crate::parts::{Badge, Command, Faults, Prose, RegionLink, age_of_values, grouped, link, span};
@@ -8,6 +9,7 @@ use askama::Template;
 use axum::response::Response;
 use kms_client::attention::{self, Step, Urgency};
 use kms_client::impact::{self, Outage};
+use kms_client::readiness::{Forecast, UseForecast};
 use kms_client::status::Status;
 use kms_client::text::counted;
 use kms_client::watch::{Snapshot, Watched, now_ms};
@@ -50,6 +52,7 @@ struct Item {
 
 pub(crate) async fn show(visit: Visit) -> Response {
     let (snapshot, status) = (&visit.snapshot, &visit.snapshot.status);
+    let forecast = if status.is_starting { None } else { last_forecast(&visit).await };
     let items = attention::list(snapshot, now_ms()).into_iter().map(|item| Item {
         badge: if item.urgency == Urgency::Now { Badge::bad("now") } else { Badge::warn("check") },
         text: visit.prose(&item.text),
@@ -66,11 +69,24 @@ pub(crate) async fn show(visit: Visit) -> Response {
         verdicts: verdicts(&visit, snapshot),
         diagram: Diagram::of(snapshot),
         cards: snapshot.regions.iter().map(|region| card(&visit, region)).collect(),
-        items: items.collect(),
+        items: items.chain(forecast.and_then(|forecast| forecast_item(&visit, &forecast))).collect(),
         is_starting: status.is_starting,
         command: visit.command(&["status"]),
     };
     visit.page("Overview", "./", &page)
+}
+
+/// Returns the item for a forecast with uses that would stop, or may.
+fn forecast_item(visit: &Visit, forecast: &Forecast) -> Option<Item> {
+    if !forecast.uses.iter().any(UseForecast::needs_attention) {
+        return None;
+    }
+    Some(Item {
+        badge: Badge::warn("check"),
+        text: visit.prose(&format!("The last forecast for the loss of a Region: {}", forecast.headline())),
+        command: visit.command(&["readiness"]),
+        step: Some(("readiness", "Show the uses", "readiness".to_owned())),
+    })
 }
 
 fn verdicts(visit: &Visit, snapshot: &Snapshot) -> [Verdict; 2] {

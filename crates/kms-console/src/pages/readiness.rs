@@ -8,12 +8,17 @@ use axum::response::Response;
 use kms_client::readiness::{self, Forecast, Period, Question, UseForecast, Verdict};
 use kms_client::text::counted;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Longest time for a forecast. A busy cluster gets one for a shorter period, which the page states.
 const LIMIT: Duration = Duration::from_secs(10);
 /// Pause between two forecasts. Each reads the audit logs, and is recorded in them.
 const PAUSE: Duration = Duration::from_secs(30);
+/// The same for the overview, which may stay open all day.
+const PAUSE_OF_OVERVIEW: Duration = Duration::from_secs(600);
+/// Longest time for the plans behind the commands.
+const COMMANDS_LIMIT: Duration = Duration::from_secs(5);
 /// Most rows of each table. The worst come first.
 const ROWS_MAX: usize = 200;
 
@@ -46,14 +51,34 @@ struct Problem<'a> {
 
 /// Returns the last forecast for the loss of one Region, or of each Region in turn.
 pub(super) async fn read_forecast(visit: &Visit, without: Option<String>) -> Reading<Forecast> {
+    read_after(visit, without, Refresh { pause: PAUSE, ..visit.always() }).await
+}
+
+/// Returns the last forecast of the page, without waiting for one. It is renewed rarely, once it has found uses.
+pub(super) async fn last_forecast(visit: &Visit) -> Option<Arc<Forecast>> {
+    let rarely = Refresh { pause: PAUSE_OF_OVERVIEW, is_short: false, ..visit.always() };
+    let last = read_after(visit, None, rarely).await.value?;
+    if last.uses.is_empty() {
+        read_after(visit, None, Refresh { pause: PAUSE, ..rarely }).await.value
+    } else {
+        Some(last)
+    }
+}
+
+async fn read_after(visit: &Visit, without: Option<String>, refresh: Refresh) -> Reading<Forecast> {
     let name = format!("readiness {without:?}");
     let (client, mirror) = (visit.client(), visit.app.options.mirror.clone());
     let read = async move {
         let without = without.map(|region| client.known(&region)).transpose()?;
         let question = Question { without, since: readiness::USUAL_PERIOD, mirror, ..Question::default() };
-        readiness::forecast_within(&client, &question, LIMIT).await
+        let mut forecast = readiness::forecast_within(&client, &question, LIMIT).await?;
+        // The plan of a move shows no repairs.
+        if question.without.is_none() {
+            readiness::add_commands(&client, &mut forecast, COMMANDS_LIMIT).await;
+        }
+        Ok::<_, kms_client::ClientError>(forecast)
     };
-    visit.read(name, Refresh { pause: PAUSE, ..visit.always() }, read).await
+    visit.read(name, refresh, read).await
 }
 
 pub(crate) async fn show(visit: Visit) -> Response {
@@ -63,13 +88,12 @@ pub(crate) async fn show(visit: Visit) -> Response {
     let uses = forecast.iter().flat_map(|forecast| &forecast.uses);
     let problems: Vec<_> = uses.filter_map(|usage| problem(&visit, usage)).take(ROWS_MAX).collect();
     let callers = forecast.map(callers).unwrap_or_default();
+    let remarks = forecast.into_iter().flat_map(Forecast::remarks).map(|(_, remarks)| remarks.len());
     let page = Page {
         forecast,
         note,
         has_failed,
-        is_truncated: [problems.len(), callers.len(), forecast.map_or(0, |it| it.allowed_elsewhere.len())]
-            .iter()
-            .any(|rows| *rows >= ROWS_MAX),
+        is_truncated: remarks.chain([problems.len(), callers.len()]).any(|rows| rows >= ROWS_MAX),
         callers,
         problems,
         periods: forecast.iter().flat_map(|forecast| &forecast.read).filter_map(Period::sentence).collect(),

@@ -108,7 +108,8 @@ impl FormatLevel {
             }
             Self::STABLE => {
                 "A Region that has missed the change of a secret is reported. A node that returns to a snapshot with memory \
-                 tells its own later backup files from those of a clone."
+                 tells its own later backup files from those of a clone. Each chain of the audit log gets a folder of its own in \
+                 archives, with its public keys."
             }
             _ => "",
         }

@@ -164,7 +164,7 @@ pub enum RegionalBody {
 
 impl RegionalBody {
     /// Returns the tombstones of grants on which this command depends. If the store has one, the state must have it too
-    /// while the command is applied. Otherwise a merge would restore a revoked grant.
+    /// while the command is applied. Otherwise a merge or a copy would restore a revoked grant.
     #[must_use]
     pub fn needed_tombstones(&self) -> Vec<Removal> {
         match self {
@@ -173,6 +173,7 @@ impl RegionalBody {
                 let revoked = merge.cells.removals.keys().filter(|it| matches!(it, Removal::Grant(..)));
                 offered.chain(revoked.cloned()).collect()
             }
+            Self::CreateGrant(grant) if grant.is_id_chosen => vec![Removal::Grant(grant.key_id, grant.grant_id)],
             Self::DropTombstones(_, grants) => grants.clone(),
             _ => Vec::new(),
         }

@@ -81,8 +81,10 @@ impl GrantConstraints {
 pub struct NewGrant {
     /// The key.
     pub key_id: KeyId,
-    /// Random, drawn by the proposer.
+    /// Random, unless the caller has chosen it.
     pub grant_id: GrantId,
+    /// Whether the caller has chosen the ID, to copy a grant of another Region. The ID then identifies a repeated request.
+    pub is_id_chosen: bool,
     /// With a name, a second request with the same parameters returns the existing grant.
     pub name: Option<String>,
     /// The principal that may use the key.

@@ -98,8 +98,13 @@ impl Grants {
         let least = GrantId::from_bytes([0; 32]);
         let probe = Named(Arc::new(GrantRecord { grant_id: least, ..other.clone() }));
         let Named(found) = self.by_key.get(&other.key_id)?.named.range(&probe..).next()?;
-        parameters(found).eq(&parameters(other)).then_some(found)
+        has_same_parameters(found, other).then_some(found)
     }
+}
+
+/// Returns whether two grants were created by equal requests.
+pub(super) fn has_same_parameters(one: &GrantRecord, other: &GrantRecord) -> bool {
+    parameters(one).eq(&parameters(other))
 }
 
 /// Returns the parameters that the creator of a grant chose, and whom the principals' names meant. Time and ID are left out,

@@ -85,6 +85,9 @@ pub enum RegionalRefusal {
     /// The grant ID is in use.
     #[error("a grant with this ID exists already")]
     GrantIdTaken,
+    /// The chosen grant ID has a tombstone.
+    #[error("a grant with this ID has ended")]
+    GrantEnded,
     /// The limit of on-demand rotations is reached.
     #[error("the on-demand rotations of the key are used up")]
     RotationLimit,

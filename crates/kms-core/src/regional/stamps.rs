@@ -41,6 +41,12 @@ impl Stamp {
         Timestamp::from_millis(self.0 / Self::STEPS)
     }
 
+    /// Returns whether this is the stamp of a request itself, and not of a step that follows from one.
+    #[must_use]
+    pub const fn is_of_request(self) -> bool {
+        self.0.is_multiple_of(Self::STEPS)
+    }
+
     /// Returns the stamp of a request that replaces this one. It is later even if the clock has gone back.
     #[must_use]
     pub fn replaced_at(self, now: Timestamp) -> Self {

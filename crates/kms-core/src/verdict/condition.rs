@@ -49,6 +49,10 @@ pub struct Condition {
     pub lost_changes: Vec<String>,
     /// Whether the cluster has an audit mirror that has never fetched this node's log.
     pub lacks_mirror: bool,
+    /// Why the node does not archive or delete old audit records.
+    pub retention_failure: Option<String>,
+    /// Why the mirror of its audit log does not.
+    pub mirror_retention_failure: Option<String>,
     /// Its backup folder.
     pub folder: Option<Folder>,
     /// Whether it uses a root key that it has replaced.

@@ -16,7 +16,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 32] = [
+const FAULTS: [(Fault, &str, Impact); 34] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -48,6 +48,8 @@ const FAULTS: [(Fault, &str, Impact); 32] = [
     (|it| it.lost_changes = vec![why()], "lost-changes", Impact::Unhealthy),
     (|it| it.outdated_files = [FileKind::Recipient].into(), "outdated-file", Impact::Unhealthy),
     (|it| it.lacks_mirror = true, "not-mirrored", Impact::Unhealthy),
+    (|it| it.retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),
+    (|it| it.mirror_retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),
     (|it| folder(it).of_later_cluster = vec![why()], "second-writer", Impact::Unhealthy),
 ];
 

@@ -6,6 +6,7 @@ use crate::supervisor::Route;
 use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
+use kms_agent::OWN_SERVICES;
 use kms_aws::SignedRequest;
 use kms_types::RegionName;
 use parking_lot::Mutex;
@@ -13,8 +14,6 @@ use std::collections::BTreeSet;
 
 /// Most hints in the life of a cluster. Each is shown once.
 const HINTS_MAX: usize = 32;
-/// The signing names of the services that Meridian has.
-const OWN_SERVICES: [&str; 6] = ["kms", "sts", "iam", "cloudtrail", "monitoring", "tagging"];
 /// The codes for an unknown access key, in the JSON and in the query protocol.
 const UNKNOWN_KEY: [&str; 2] = ["UnrecognizedClientException", "InvalidClientTokenId"];
 /// Most characters of a caller's text in a hint.

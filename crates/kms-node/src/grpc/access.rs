@@ -5,6 +5,7 @@ mod replay;
 use super::identity::CallerLookup;
 use super::status;
 use crate::node::handles::Handles;
+use kms_audit::CallerName;
 use kms_policy::{Decision, StatementRef};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::access_server::Access;
@@ -28,19 +29,41 @@ impl AccessService {
         Self { handles, callers }
     }
 
-    /// Finds the principal with this ARN or access key ID, or else the only user with this name.
+    /// Finds the principal with this ARN or access key ID, or else the only one with this name. A user comes before a role.
     fn principal(&self, name: &str) -> Result<Arc<Identity>, Status> {
         if let Some(identity) = self.callers.named(name, self.handles.clock.now()) {
             return Ok(identity);
         }
-        match self.callers.users_named(name).as_slice() {
+        let mut named = self.callers.users_named(name);
+        if named.is_empty() {
+            named = self.principals_meant_by(CallerName(name));
+        }
+
+        match named.as_slice() {
             [] => Err(Status::not_found(format!("no enabled principal has the ARN, access key or user name {name}"))),
-            [user] => Ok(Arc::clone(user)),
+            [only] => Ok(Arc::clone(only)),
             [first, second, ..] => Err(Status::invalid_argument(format!(
-                "several users are called {name}; use an ARN, such as {} or {}",
+                "several principals are called {name}; use an ARN, such as {} or {}",
                 first.arn, second.arn
             ))),
         }
+    }
+
+    /// Returns the principals that a short name means, such as `role/Shop` or the session `Shop/pod-1`.
+    fn principals_meant_by(&self, name: CallerName<'_>) -> Vec<Arc<Identity>> {
+        let now = self.handles.clock.now();
+        let session = name.0.rsplit('/').next().unwrap_or_default();
+        let meant = |identity: Arc<Identity>| {
+            let IdentityKind::Session { role_arn, .. } = &identity.kind else {
+                return name.means(&identity.arn).then_some(identity);
+            };
+            if name.means(role_arn) {
+                return Some(identity);
+            }
+            let arn = format!("{}/{session}", identity.arn.rsplit_once('/')?.0);
+            if name.means(&arn) { self.callers.named(&arn, now) } else { None }
+        };
+        self.callers.all(now).into_values().filter_map(|identities| meant(identities.into_iter().next()?)).collect()
     }
 }
 
@@ -86,7 +109,7 @@ impl Access for AccessService {
 fn note_on_session(identity: &Identity, asked: &str) -> Option<String> {
     let IdentityKind::Session { role_arn, .. } = &identity.kind else { return None };
     let narrowed = "A session policy, if the session was started with one, narrows this further.";
-    if **role_arn == *asked {
+    if CallerName(asked).means(role_arn) {
         let arn = &identity.arn;
         return Some(format!("The answer is that of a session {arn} that begins now. {narrowed}"));
     }

@@ -4,6 +4,7 @@
 //! Files are read page by page off the async threads, and only as fast as the caller takes the pages.
 
 mod archiving;
+mod extent;
 mod files;
 mod mirror_note;
 mod reader;
@@ -96,7 +97,7 @@ impl AuditService {
         let limit = if asked.limit == 0 { SEARCH_RECORDS } else { asked.limit.min(SEARCH_RECORDS_MAX) };
         let tested = asked.grouping.as_ref().map(tested_context).transpose()?;
         let (reader, pages) = self.reader(filter, self.permit()?);
-        self.start(reader.search(after, count(limit), tested));
+        self.start(reader.search(asked.range.as_ref().map(extent::range), after, count(limit), tested));
         Ok(pages)
     }
 
@@ -111,7 +112,7 @@ impl AuditService {
         };
         let following = Following { known, has_positions: asked.positions, form };
         let (reader, pages) = self.reader(filter, self.permit()?);
-        self.start(reader.tail(last, asked.follow.then_some(following)));
+        self.start(reader.tail(asked.range.as_ref().map(extent::range), last, asked.follow.then_some(following)));
         Ok(pages)
     }
 }
@@ -130,6 +131,17 @@ impl Audit for AuditService {
         Call::read(name, shown).make(&self.handles, request, tail).await
     }
 
+    async fn describe_audit_log(
+        &self,
+        request: Request<pb::DescribeAuditLogRequest>,
+    ) -> Result<Response<pb::DescribeAuditLogResponse>, Status> {
+        let describe = async |asked| {
+            let _permit = self.permit()?;
+            extent::describe(&self.handles, asked).await
+        };
+        Call::read("DescribeAuditLog", Elements::new()).make(&self.handles, request, describe).await
+    }
+
     // A record of this call would need another call, and the log of an idle Region would grow for ever.
     async fn report_mirror(
         &self,
@@ -137,6 +149,7 @@ impl Audit for AuditService {
     ) -> Result<Response<pb::ReportMirrorResponse>, Status> {
         let (Handles { audit, control, member, .. }, report) = (&*self.handles, request.into_inner());
         audit.mirror.report(report.sequence, audit.status().head.sequence).await;
+        audit.retention.report_mirror(&report.retention_failure);
         if let Some(volume) = &report.volume {
             audit.volumes.report_mirror(super::volumes::from_message(volume), std::time::Instant::now());
         }
@@ -202,8 +215,9 @@ impl Audit for AuditService {
         };
         let (sender, progress) = mpsc::channel(archiving::MESSAGES_WAITING);
         let (audit, shutdown) = (Arc::clone(&self.handles.audit), self.shutdown.clone());
+        let keys = audit.archive_keys(&self.handles.control.state());
         self.start(async move {
-            asked.run(audit, recording, &sender, shutdown).await;
+            asked.run(audit, keys, recording, &sender, shutdown).await;
             drop(permit);
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(progress))))

@@ -4,7 +4,7 @@ use super::own_entry;
 use super::recording::Call;
 use super::status::check_count;
 use crate::node::handles::Handles;
-use crate::signatures::RegionKeys;
+use crate::signatures::region_keys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
 use kms_core::control::{ClusterRestore, MEMBERS_MAX, RecoveryBody, RegionRole};
 use kms_core::recovery::legacy::Amendment;
@@ -151,7 +151,7 @@ impl BackupFolder for BackupFolderService {
     ) -> Result<Response<pb::DescribeBackupFolderResponse>, Status> {
         let signatures = request.into_inner().signatures;
         check_count("items", signatures.len(), ITEMS_MAX)?;
-        let (keys, region) = (RegionKeys::of(&self.handles.control.state()), self.handles.service.region());
+        let (keys, region) = (region_keys(&self.handles.control.state()), self.handles.service.region());
         let is_own = |signed: pb::FileSignature| {
             let key = SigningKeyId::from_bytes(signed.signing_key_id.try_into().ok()?);
             let bytes = signed_bytes(&signed.digest.try_into().ok()?);

@@ -125,6 +125,14 @@ impl Inspection for InspectionService {
         let callers = Arc::clone(&self.callers);
         on_own_thread(move || key_access::list(&handles, &callers, request.into_inner())).await
     }
+
+    async fn find_grants(
+        &self,
+        request: Request<pb::FindGrantsRequest>,
+    ) -> Result<Response<pb::FindGrantsResponse>, Status> {
+        let handles = Arc::clone(&self.handles);
+        on_own_thread(move || properties::find_grants(&handles, request.get_ref())).await
+    }
 }
 
 /// Runs a reading that takes milliseconds where it delays no request for cryptography.

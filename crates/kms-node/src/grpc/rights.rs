@@ -22,7 +22,7 @@ const ADMIN: Need = Need::Right(Rights::Admin);
 const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Access", READ, &["ExplainAccess", "ReplayCalls"]),
     ("meridian.cluster.v1.Audit", READ, &["SearchAudit", "TailAudit", "ReportMirror", "SignMirrorNote"]),
-    ("meridian.cluster.v1.Audit", READ, &["ReadAuditEvidence", "ListAuditFiles", "ReadAuditFile"]),
+    ("meridian.cluster.v1.Audit", READ, &["ReadAuditEvidence", "ListAuditFiles", "ReadAuditFile", "DescribeAuditLog"]),
     ("meridian.cluster.v1.Audit", ADMIN, &["ArchiveAudit"]),
     ("meridian.cluster.v1.Backup", BACKUP, &["BackUpRegion", "ConfirmBackup"]),
     ("meridian.cluster.v1.Backup", ADMIN, &["PlanRestore", "RestoreKeys"]),
@@ -62,7 +62,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
         ],
     ),
     ("meridian.cluster.v1.Inspection", READ, &["Poll", "FindKeys", "InspectKey", "ListAliases"]),
-    ("meridian.cluster.v1.Inspection", READ, &["ListKeyProperties", "ListKeyAccess"]),
+    ("meridian.cluster.v1.Inspection", READ, &["ListKeyProperties", "ListKeyAccess", "FindGrants"]),
     ("meridian.cluster.v1.Members", Need::Anyone, &["ListAddresses"]),
     ("meridian.cluster.v1.Members", READ, &["ListMembers", "ListHeldKeys", "ListSettings"]),
     (

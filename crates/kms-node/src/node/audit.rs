@@ -16,11 +16,12 @@ use crate::config::NodeConfig;
 use crate::signatures::RegionSigner;
 use futures::FutureExt as _;
 use kms_audit::{
-    Archive, ArchiveError, ArchiveNote, AuditError, AuditLog, DamagedDays, Day, DiskVolume, Head, LogFiles, LogName,
-    LogState, Moved, OpenError, Priority, Receipt, Record, ServiceEvent, ServiceRecord, SignedArchiveNote, SignerError,
-    Unrecordable, Uuid, WriterOptions, WriterPorts, WriterStatus, derived_id,
+    Archive, ArchiveError, ArchiveNote, ArchivePlace, AuditError, AuditLog, CheckpointCopy, DamagedDays, Day,
+    DiskVolume, Head, LogFiles, LogName, LogState, Moved, OpenError, Priority, Receipt, Record, ServiceEvent,
+    ServiceRecord, SignedArchiveNote, SignerError, Tree, Unrecordable, Uuid, WriterOptions, WriterPorts, WriterStatus,
+    derived_id,
 };
-use kms_core::control::FormatLevel;
+use kms_core::control::{ControlState, FormatLevel};
 use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
 use kms_types::Timestamp;
@@ -60,6 +61,8 @@ pub(crate) struct RegionAudit {
     pub(crate) mirror: Arc<MirrorLag>,
     /// The space that is left for this log.
     pub(crate) volumes: Arc<Volumes>,
+    /// Why old pieces are not removed.
+    pub(crate) retention: retention::Failures,
     log: AuditLog,
     answers: UnboundedSender<Answer>,
     /// For the records of callers' requests, which wait on another runtime.
@@ -71,7 +74,7 @@ pub(crate) struct RegionAudit {
     goes_on_without: bool,
     lacks_known_records: bool,
     damaged_days: DamagedDays,
-    is_retention_failing: AtomicBool,
+    allows_unique_names: AtomicBool,
     is_settled: AtomicBool,
     is_accounted_for: AtomicBool,
 }
@@ -136,7 +139,8 @@ impl RegionAudit {
             name,
             clock: Arc::clone(clock),
             signer: Arc::clone(signer),
-            is_retention_failing: AtomicBool::new(false),
+            retention: retention::Failures::default(),
+            allows_unique_names: AtomicBool::new(false),
             goes_on_without: config.audit.danger_go_on,
             lacks_known_records,
             damaged_days: DamagedDays::default(),
@@ -208,8 +212,10 @@ impl RegionAudit {
     }
 
     /// Allows the files that every version reads to which a member can still return. The first release reads neither the
-    /// journal nor compressed days, 0.2 reads only the first half of the journal, and 0.4 reads no pieces.
+    /// journal nor compressed days, 0.2 reads only the first half of the journal, 0.4 reads no pieces, and 0.5 no
+    /// archive with a folder for each chain.
     pub(crate) fn allow_files_of(&self, level: FormatLevel) {
+        self.allows_unique_names.fetch_or(level >= FormatLevel::STABLE, Ordering::Relaxed);
         // This comes first, so that no piece is compressed in the older form.
         if level >= FormatLevel::APPLICATIONS {
             self.log.allow_pieces();
@@ -221,6 +227,24 @@ impl RegionAudit {
         if level >= FormatLevel::STAMPS {
             self.log.allow_journal_halves();
         }
+    }
+
+    /// Returns whether archives and mirrors may give each chain a folder whose name no other chain can get.
+    pub(crate) fn allows_unique_names(&self) -> bool {
+        self.allows_unique_names.load(Ordering::Relaxed)
+    }
+
+    /// Returns the keys and breaks that an archive gets; `None` while it has the layout of version 0.5.
+    pub(crate) fn archive_keys(&self, state: &ControlState) -> Option<CheckpointCopy> {
+        let mut known = checkpoints::without_journal(state, self.name.cluster());
+        // A new key signs notes before an operator has confirmed it.
+        known.keys.push((self.name.region().clone(), self.signer.public()));
+        self.allows_unique_names().then_some(known)
+    }
+
+    /// Returns the day of the file that is being written; `None` before the first record.
+    pub(crate) fn open_day(&self) -> Option<Day> {
+        self.log.open_piece().map(|piece| piece.day)
     }
 
     /// Returns the state of the log.
@@ -255,12 +279,13 @@ impl RegionAudit {
     pub(crate) fn archive(
         &self,
         directory: &str,
+        keys: Option<&CheckpointCopy>,
         before: Day,
         continues: &dyn Fn() -> bool,
         copied: &dyn Fn(Day),
     ) -> Result<Option<Moved>, ArchiveError> {
-        let to = DiskVolume::new(PathBuf::from(directory));
-        self.log.archive(Archive { to: &to, place: directory, before, continues, copied })
+        let to: Arc<dyn Tree> = Arc::new(DiskVolume::new(PathBuf::from(directory)));
+        self.log.archive(Archive { to: ArchivePlace { to: &to, place: directory, keys }, before, continues, copied })
     }
 
     /// Returns whether the newest records are from before a day, and the format level does not allow to archive them.
@@ -281,11 +306,6 @@ impl RegionAudit {
     /// anything, so it is the earlier time of both clocks.
     pub(crate) fn upkeep_time(&self) -> Option<Timestamp> {
         self.log.allows_pieces().then(|| self.clock.earliest())
-    }
-
-    /// Returns whether the last attempt to archive or delete old pieces has failed.
-    pub(crate) fn is_retention_failing(&self) -> bool {
-        self.is_retention_failing.load(Ordering::Relaxed)
     }
 
     /// Signs the note of a mirror, as of now.

@@ -166,7 +166,8 @@ fn start_for_audit(
     let calls = Arc::clone(&handles.requests.call_log);
     let faults = Faults::new(config.region.clone(), control.clone(), Arc::clone(audit), calls);
     tasks.spawn("audit faults", faults.run(stop.clone()));
-    let retention = audit::retention::run(Arc::clone(audit), config.audit.old_pieces.clone(), stop.clone());
+    let retention =
+        audit::retention::run(Arc::clone(audit), control.clone(), config.audit.old_pieces.clone(), stop.clone());
     tasks.spawn("audit retention", retention);
     tasks.spawn_finite("store trouble", Arc::clone(&handles.store_trouble).run(Arc::clone(audit), stop));
     Ok(())

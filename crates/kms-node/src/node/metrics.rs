@@ -82,8 +82,8 @@ fn observe(node: &super::handles::Handles) -> String {
     );
     gauge(
         "meridian_audit_retention_failing",
-        "1 while old pieces of the audit log cannot be archived or deleted",
-        node.audit.is_retention_failing(),
+        "1 while old pieces of the audit log or its mirror cannot be archived or deleted",
+        node.audit.retention.is_failing(),
     );
     backup_folder::observe(node);
     material::observe(node);

@@ -62,6 +62,8 @@ impl Handles {
             awaits_restore: state.awaits_restore(region),
             lost_changes: self.backups.reached.lost.items(&state, region),
             lacks_mirror: self.audit.mirror.is_overdue(),
+            retention_failure: self.audit.retention.own(),
+            mirror_retention_failure: self.audit.retention.of_mirror(),
             folder,
             has_former_root_key: self.member.fingerprints.has_former_root_key(),
             former_files: self.member.fingerprints.former_files(&state).into_keys().collect(),

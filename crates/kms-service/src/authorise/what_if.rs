@@ -1,10 +1,9 @@
 //! Questions about a decision for a replay: what it depends on, and whether only the Region's name is in the way.
 
 use super::{Access, KeyView};
-use crate::KeyEntry;
+use crate::{KeyEntry, KnownRole};
 use kms_types::KeyArn;
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 impl Access<'_> {
     /// Returns the condition keys that policies and grants test for this caller and action, in lower case.
@@ -13,17 +12,15 @@ impl Access<'_> {
         let Some(entry) = entry else { return tested };
 
         for grantee in self.grantee_names() {
-            let _all = entry.live.grants.walk(&grantee, &mut |grant| {
-                let constraints = [grant.constraints.context_equals(), grant.constraints.context_subset()];
-                for name in constraints.into_iter().flatten().flat_map(|pairs| pairs.keys()) {
-                    tested.insert(
-                        "kms:encryptioncontext:".chars().chain(name.chars().flat_map(char::to_lowercase)).collect(),
-                    );
-                }
-                ControlFlow::Continue(())
-            });
+            let names = entry.live.grants.context_names_for(&grantee);
+            tested.extend(names.iter().map(|name| format!("kms:encryptioncontext:{name}")));
         }
         tested
+    }
+
+    /// Returns the condition keys that a role's trust policy tests for this caller and action, in lower case.
+    pub(crate) fn tested_by_trust(&self, role: &KnownRole) -> BTreeSet<String> {
+        kms_policy::tested_keys(&self.request(&self.context), Some(&role.trust))
     }
 
     /// Returns whether the request would be allowed if this Region and its key had the names of another Region.

@@ -60,7 +60,7 @@ impl KnownRole {
         }
     }
 
-    fn of(partition: Partition, entry: &Arc<RoleEntry>, managed: Resolved, state: &IdentityState) -> Self {
+    pub(super) fn of(partition: Partition, entry: &Arc<RoleEntry>, managed: Resolved, state: &IdentityState) -> Self {
         let arn = &entry.id.arn(partition, &entry.path);
         let id = NameId::Role(entry.id.clone());
         let trust = loaded(arn, TRUST_NAME, &entry.trust, DocumentKind::Trust);

@@ -34,6 +34,8 @@ pub(super) struct KnownUser {
 pub(super) struct KnownUsers {
     pub(super) by_access_key: papaya::HashMap<String, Arc<DirectoryKey>>,
     pub(super) by_certificate: papaya::HashMap<String, Arc<Identity>>,
+    /// For replays, which must find a user after its access key or its name has changed.
+    pub(super) by_unique_id: papaya::HashMap<Arc<str>, Arc<Identity>>,
     /// Requests don't read this.
     pub(super) by_id: Mutex<BTreeMap<PrincipalId, KnownUser>>,
 }
@@ -65,7 +67,15 @@ impl KnownUsers {
         let old = users.remove(id);
         let new = state.principal(id).filter(|entry| entry.enabled);
         let new = new.map(|entry| KnownUser::new(entry, old.as_ref(), policies, state));
+        let unique_ids = self.by_unique_id.pin();
+        if let Some(new) = &new {
+            unique_ids.insert(Arc::from(&*new.identity.principal_id), Arc::clone(&new.identity));
+        }
         if let Some(old) = old {
+            if new.as_ref().is_none_or(|new| new.identity.principal_id != old.identity.principal_id) {
+                let is_old = |_: &_, present: &_| Arc::ptr_eq(present, &old.identity);
+                let _removed = unique_ids.remove_if(&*old.identity.principal_id, is_old);
+            }
             // After a snapshot, another user may have these credentials already.
             for key in old.keys.iter().filter(|key| new.as_ref().is_none_or(|new| new.key_like(&key.entry).is_none())) {
                 let _removed = keys.remove_if(key.entry.id.as_str(), |_, present| Arc::ptr_eq(present, key));
@@ -116,7 +126,12 @@ impl KnownUser {
 }
 
 /// Returns a user with compiled policies.
-fn user_identity(user: &PrincipalEntry, partition: Partition, managed: &Resolved, state: &IdentityState) -> Identity {
+pub(super) fn user_identity(
+    user: &PrincipalEntry,
+    partition: Partition,
+    managed: &Resolved,
+    state: &IdentityState,
+) -> Identity {
     let arn = &*user.id.arn(partition, &user.path);
     let former = state.former_names(user).into_iter();
     let inline = user.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text));

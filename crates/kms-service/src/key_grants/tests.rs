@@ -140,7 +140,14 @@ fn the_index_finds_every_grant_that_allows_a_request_and_no_former_one() {
             allowed_by_constrained += expected.iter().filter(|it| it.constraints.context_subset().is_some()).count();
         }
 
+        let constraints =
+            all.values().flat_map(|it| [it.constraints.context_equals(), it.constraints.context_subset()]);
+        let names: BTreeSet<_> =
+            constraints.flatten().flat_map(BTreeMap::keys).map(|name| name.to_lowercase()).collect();
+        assert_eq!(grants.context_names_for(ALICE), Vec::from_iter(names), "seed {seed}");
+
         all.keys().for_each(|grant_id| grants.remove(grant_id));
+        assert_eq!(grants.0.get().unwrap().context_names.all(), [""; 0], "seed {seed}");
         assert!(grants.0.get().unwrap().by_demands.is_empty(), "seed {seed}");
     }
     assert!(allowed_by_constrained > 1_000, "{allowed_by_constrained}");

@@ -2,9 +2,9 @@
 
 use super::grants::{GrantConstraints, principal_of};
 use super::refused::regional_refused;
-use crate::authorise::constraints_of;
+use crate::authorise::{Resource, constraints_of};
 use crate::resolve::Accept;
-use crate::{Authenticated, Caller, KeyEntry, KmsError, Service};
+use crate::{Authenticated, Caller, FoundGrant, KeyEntry, KmsError, Service};
 use kms_core::regional::{GrantPrincipal, NewGrant, RegionalBody, RegionalOutcome, RegionalRefusal};
 use kms_policy::{Action, GrantTerms};
 use kms_types::{GrantId, GrantOperation, KeySpec, KeyUsage, KmsOperation, NameEpoch, Partition};
@@ -29,6 +29,8 @@ pub struct CreateGrantRequest {
     pub grant_tokens: Vec<String>,
     pub name: Option<String>,
     pub dry_run: bool,
+    /// The ID for the copy of another Region's grant. AWS has no such member.
+    pub grant_id: Option<GrantId>,
 }
 
 /// The response.
@@ -40,8 +42,8 @@ pub struct CreateGrantResponse {
 }
 
 impl Service {
-    /// `CreateGrant`. The grant is effective immediately, in this Region only. A repeated request with a name returns
-    /// the same grant with a new token.
+    /// `CreateGrant`. The grant is effective immediately, in this Region only. A repeated request with a name or a
+    /// chosen ID returns the same grant with a new token.
     ///
     /// # Errors
     /// [`KmsError`] with AWS's code and text.
@@ -60,11 +62,14 @@ impl Service {
                 request.retiring_service_principal.as_deref().map_or(r, |name| r.retiring_service_principal(name))
             });
         let entry = self.resolve(&access, &request.key_id, Accept::KeyOnly).await?;
+        if request.grant_id.is_some() {
+            self.authorise_chosen_id(&caller, &entry)?;
+        }
         entry.check_state(KmsOperation::CreateGrant)?;
         let dry_run = request.dry_run;
         let grant = self.new_grant(&caller, &entry, request)?;
         if dry_run {
-            self.check_room_for_grant(&entry)?;
+            self.check_dry_run(&entry, &grant)?;
             return Err(KmsError::DryRun);
         }
         let grant_id = match self.submit_for(RegionalBody::CreateGrant(Box::new(grant.clone()))).await? {
@@ -77,6 +82,16 @@ impl Service {
         Ok(CreateGrantResponse { grant_token, grant_id })
     }
 
+    /// Checks that the caller may choose a grant's ID. A caller who creates and retires an ID ends that grant in every
+    /// Region that gets the revocation, so this needs the permission to revoke, which no grant gives.
+    fn authorise_chosen_id(&self, caller: &Caller, entry: &KeyEntry) -> Result<(), KmsError> {
+        self.access(caller, Action::RevokeGrant).authorise(Resource::Key(entry))?;
+        if !entry.record.is_multi_region() {
+            return Err(KmsError::service("Only a grant on a multi-Region key can have a chosen ID."));
+        }
+        Ok(())
+    }
+
     fn new_grant(&self, caller: &Caller, entry: &KeyEntry, request: CreateGrantRequest) -> Result<NewGrant, KmsError> {
         let (grantee, retiring) = check_principals(entry.arn().partition, &request)?;
         check_operations(entry, &request.operations)?;
@@ -85,7 +100,8 @@ impl Service {
         self.entropy().fill(&mut grant_id).map_err(|_opaque| KmsError::Internal)?;
         Ok(NewGrant {
             key_id: entry.record.key_id,
-            grant_id: GrantId::from_bytes(grant_id),
+            grant_id: request.grant_id.unwrap_or(GrantId::from_bytes(grant_id)),
+            is_id_chosen: request.grant_id.is_some(),
             name: request.name,
             names: self.names_of_grant(&grantee, retiring.as_ref())?,
             grantee,
@@ -97,8 +113,18 @@ impl Service {
         })
     }
 
-    /// Checks the quota of grants for a dry run, which must fail like the real request.
-    fn check_room_for_grant(&self, entry: &KeyEntry) -> Result<(), KmsError> {
+    /// Checks the quota of grants and a chosen ID's tombstone for a dry run, which must fail like the real request.
+    fn check_dry_run(&self, entry: &KeyEntry, grant: &NewGrant) -> Result<(), KmsError> {
+        if grant.is_id_chosen {
+            match self.find_grant(&grant.key_id, &grant.grant_id)? {
+                FoundGrant::Revoked | FoundGrant::Dropped => {
+                    return Err(self.grant_refused(entry, &RegionalRefusal::GrantEnded));
+                }
+                FoundGrant::Present(_) => return Ok(()),
+                FoundGrant::Unknown => {}
+            }
+        }
+
         let count = self.published().read(|regional, _| regional.grant_count_of(&entry.record.key_id));
         let full = count >= self.config().quotas.grants_per_key;
         if full { Err(self.grant_refused(entry, &RegionalRefusal::TooManyGrants)) } else { Ok(()) }
@@ -106,13 +132,17 @@ impl Service {
 
     /// Converts a refusal. AWS's text for the quota of grants is not verified; it follows the one for aliases.
     fn grant_refused(&self, entry: &KeyEntry, refusal: &RegionalRefusal) -> KmsError {
-        if *refusal != RegionalRefusal::TooManyGrants {
-            return regional_refused(&entry.arn(), refusal);
-        }
         let limit = self.config().quotas.grants_per_key;
-        KmsError::LimitExceeded(format!(
-            "Grants per key quota for this account in this region is {limit}, current usage is {limit}."
-        ))
+        match refusal {
+            RegionalRefusal::TooManyGrants => KmsError::LimitExceeded(format!(
+                "Grants per key quota for this account in this region is {limit}, current usage is {limit}."
+            )),
+            RegionalRefusal::GrantIdTaken => KmsError::service("A grant with this ID exists and has other terms."),
+            RegionalRefusal::GrantEnded => {
+                KmsError::service("A grant with this ID has ended in this Region, and cannot be created again.")
+            }
+            other => regional_refused(&entry.arn(), other),
+        }
     }
 }
 

@@ -21,7 +21,7 @@ pub struct GetKeyLastUsageResponse {
     pub key_id: KeyId,
     /// Empty if the key was never used.
     pub key_last_usage: Option<KeyLastUsageData>,
-    /// When the key was created, or when this Region began to record uses, whichever is later.
+    /// When the key was created, or when this Region began to record every use, whichever is later.
     pub tracking_start_date: Timestamp,
     pub key_creation_date: Timestamp,
 }
@@ -62,7 +62,7 @@ impl Service {
         Ok(GetKeyLastUsageResponse {
             key_id: entry.record.key_id,
             key_last_usage: entry.live.last_use.read().map(data),
-            tracking_start_date: created_at.max(self.config().uses_tracked_since),
+            tracking_start_date: created_at.max(self.uses_known_since()),
             key_creation_date: created_at,
         })
     }

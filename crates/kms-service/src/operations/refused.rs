@@ -53,6 +53,7 @@ pub(crate) fn regional_refused(key: &KeyArn, refusal: &RegionalRefusal) -> KmsEr
         | RegionalRefusal::NotExpired
         | RegionalRefusal::TooManyGrants
         | RegionalRefusal::GrantNotFound
+        | RegionalRefusal::GrantEnded
         | RegionalRefusal::GrantIdTaken => KmsError::Internal,
         // `alias_refused` converts the refusals of aliases. No operation submits the commands of the others.
         RegionalRefusal::AliasNotFound
@@ -94,6 +95,7 @@ fn alias_refused(alias: &AliasArn, key: &KeyArn, limit: usize, refusal: &Regiona
         | RegionalRefusal::NotExpired
         | RegionalRefusal::TooManyGrants
         | RegionalRefusal::GrantNotFound
+        | RegionalRefusal::GrantEnded
         | RegionalRefusal::GrantIdTaken
         | RegionalRefusal::WrongKind => regional_refused(key, refusal),
     }

@@ -2,11 +2,11 @@
 
 use super::{Replay, ReplayResult};
 use crate::sessions::identity_of;
-use crate::{AssumeRoleRequest, Caller, Identities, Identity, KnownRole, Origin, RequestId, Service};
+use crate::{Caller, Identities, Identity, KnownRole, Origin, RequestId};
 use kms_audit::RecordedCall;
-use kms_crypto::{FederatedClaims, SecretAccessKey, SessionClaims};
+use kms_crypto::{FederatedClaims, SecretAccessKey, SessionClaims, SessionTags};
 use kms_policy::{NamedPolicy, PolicyDocument};
-use kms_types::Timestamp;
+use kms_types::{RegionName, Timestamp};
 use kms_web_identity::TokenIssuers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,6 +18,8 @@ const ATTESTATION: &str = "kms:recipientattestation:";
 pub struct KnownCallers<'a> {
     /// The principals of its principals file, by access key and by certificate.
     pub file: &'a [Arc<Identity>],
+    /// The Regions that have the same principals file, including this one.
+    pub same_file_in: &'a [RegionName],
     /// The users and roles of the cluster.
     pub directory: &'a Identities,
     /// The identity providers of its configuration.
@@ -32,17 +34,49 @@ pub(super) struct Recalled<'a> {
     lacks_terms: bool,
 }
 
+/// The tags of a session, with those that it has inherited from the sessions that led to it.
+pub(super) struct ChainTags {
+    pub(super) tags: SessionTags,
+    pub(super) transitive: BTreeSet<String>,
+    /// Whether the start of every earlier session is on record. Otherwise further tags may be inherited.
+    is_complete: bool,
+}
+
+impl ChainTags {
+    /// Computes the tags of the session that this call has begun.
+    pub(super) fn of(start: &Replay) -> Self {
+        let mut chain = match &start.session_start {
+            Some(earlier) => Self::of(earlier),
+            None => Self {
+                tags: SessionTags::new(),
+                transitive: BTreeSet::new(),
+                is_complete: start.session_began.is_none(),
+            },
+        };
+        chain.tags.retain(|key, _| chain.transitive.contains(key));
+
+        let terms = start.call.session_start();
+        chain.tags.extend(terms.tags.clone());
+        chain.transitive.extend(terms.transitive_tag_keys.iter().cloned());
+        chain.is_complete &= !start.call.is_cut();
+        chain
+    }
+
+    /// Returns whether the value of a tag is certain. No session can replace a tag that it inherits.
+    fn knows(&self, key: &str) -> bool {
+        self.is_complete || self.tags.keys().any(|known| known.eq_ignore_ascii_case(key))
+    }
+}
+
 impl KnownCallers<'_> {
     pub(super) fn recall<'a>(&self, replay: &'a Replay) -> Result<Recalled<'a>, ReplayResult> {
         let call = &replay.call;
-        let (arn, unique_id) = call.caller();
-        let start = replay.session_start.as_ref().map(|start| &start.call).filter(|start| !start.is_cut());
+        let (_, unique_id) = call.caller();
+        let start = replay.session_start.as_deref().filter(|start| !start.call.is_cut());
         let is_of_file = call.is_of_file();
 
         let identity = if is_of_file {
-            let is_meant =
-                |known: &&Arc<Identity>| *known.arn == *arn && known.access_key_id.as_deref() == call.access_key();
-            self.file.iter().find(is_meant).cloned().ok_or(ReplayResult::UnknownCaller)?
+            self.of_file(call).ok_or(ReplayResult::UnknownCaller)?
         } else if !self.directory.lease().holds() {
             return Err(ReplayResult::MissingFact(
                 "the users and roles, which the Region cannot confirm now".to_owned(),
@@ -51,23 +85,29 @@ impl KnownCallers<'_> {
             let role = self.directory.role_by_unique_id(role_id).ok_or(ReplayResult::CallerGone)?;
             Arc::new(start.map_or_else(|| role.session(name, issued_at), |start| self.session(&role, issued_at, start)))
         } else {
-            let user = self.directory.named(call.access_key().unwrap_or(arn), Timestamp::default());
-            user.filter(|user| *user.principal_id == *unique_id).ok_or(ReplayResult::CallerGone)?
+            self.directory.user_by_unique_id(unique_id).ok_or(ReplayResult::CallerGone)?
         };
 
-        let origin = Origin {
-            source_ip: call.source_ip(),
-            secure_transport: call.has_tls(),
-            user_agent: call.user_agent().map(Into::into),
-            ..Origin::default()
-        };
-        // The request has no ID, because it is never made.
-        let caller = Caller { origin, ..Caller::new(identity, RequestId::from_random([0; 16])) };
+        let caller = caller_of(call, identity);
         Ok(Recalled { caller, replay, lacks_terms: !is_of_file && replay.session_began.is_some() && start.is_none() })
     }
 
-    fn session(&self, role: &KnownRole, issued_at: Timestamp, start: &RecordedCall) -> Identity {
-        let terms = start.session_start();
+    /// Finds a principal of the principals file. Its access key may have been replaced since the call. That is certain only
+    /// if this Region has the same file as the Region of the record.
+    fn of_file(&self, call: &RecordedCall) -> Option<Arc<Identity>> {
+        let (arn, _) = call.caller();
+        let named = || self.file.iter().filter(|known| *known.arn == *arn);
+
+        let mut found = named().find(|known| known.access_key_id.as_deref() == call.access_key());
+        if self.same_file_in.iter().any(|region| region.as_str() == call.region()) {
+            found = found.or_else(|| named().next());
+        }
+        found.cloned()
+    }
+
+    fn session(&self, role: &KnownRole, issued_at: Timestamp, start: &Replay) -> Identity {
+        let terms = start.call.session_start();
+        let chain = ChainTags::of(start);
         let federated = terms.token.map(|token| {
             let [provider, subject, audience] = token.map(str::to_owned);
             FederatedClaims { provider, subject, audience, methods: Vec::new() }
@@ -82,11 +122,11 @@ impl KnownCallers<'_> {
             source_identity: terms.source_identity.map(str::to_owned),
             policy: terms.policy.map(str::to_owned),
             managed_policies: Vec::new(),
-            tags: terms.tags.clone(),
-            transitive_tags: terms.transitive_tag_keys.iter().cloned().collect(),
+            tags: chain.tags,
+            transitive_tags: chain.transitive,
             issued_at,
             expires_at: issued_at,
-            chained: start.session_began().is_some(),
+            chained: start.session_began.is_some(),
             federated,
         };
 
@@ -100,6 +140,23 @@ impl KnownCallers<'_> {
         }));
         identity
     }
+}
+
+/// Returns the caller of a recorded call, with the facts of its connection.
+pub(super) fn caller_of(call: &RecordedCall, identity: Arc<Identity>) -> Caller {
+    let origin = Origin {
+        source_ip: call.source_ip(),
+        secure_transport: call.has_tls(),
+        user_agent: call.user_agent().map(Into::into),
+        ..Origin::default()
+    };
+    // The request has no ID, because it is never made.
+    Caller { origin, ..Caller::new(identity, RequestId::from_random([0; 16])) }
+}
+
+/// Returns whether a condition key is a claim of a web identity token.
+pub(super) fn is_claim(condition_key: &str) -> bool {
+    !["aws:", "kms:", "sts:", "iam:", "xks:"].iter().any(|vendor| condition_key.starts_with(vendor))
 }
 
 impl Recalled<'_> {
@@ -118,66 +175,24 @@ impl Recalled<'_> {
 
     fn lacks(&self, condition_key: &str) -> bool {
         let Replay { call, session_start, .. } = self.replay;
-        let is_claim = !["aws:", "kms:", "sts:", "iam:", "xks:"].iter().any(|vendor| condition_key.starts_with(vendor));
+        if let Some(tag) = condition_key.strip_prefix("aws:principaltag/") {
+            return self.lacks_terms || session_start.as_ref().is_some_and(|start| !ChainTags::of(start).knows(tag));
+        }
+
         match condition_key {
             "aws:referer" => true,
             "aws:securetransport" => !call.has_tls(),
             "aws:sourceidentity" | "aws:federatedprovider" => self.lacks_terms,
-            // The record of a chained session lacks the tags that it has inherited.
-            _ if condition_key.starts_with("aws:principaltag/") => {
-                self.lacks_terms || session_start.as_ref().is_some_and(|start| start.session_began.is_some())
-            }
             // A record has only some registers.
             _ if condition_key.starts_with(ATTESTATION) => {
                 let names: Vec<String> = call.facts().into_iter().map(|(name, _)| name.to_ascii_lowercase()).collect();
                 names.iter().any(|name| name.starts_with(ATTESTATION))
                     && !names.iter().any(|name| name == condition_key)
             }
-            _ if is_claim => {
+            _ if is_claim(condition_key) => {
                 self.lacks_terms || condition_key.ends_with(":amr") && self.caller.identity.token.is_some()
             }
             _ => false,
-        }
-    }
-}
-
-impl Service {
-    /// Returns whether the caller's session could begin here again. A program stops when it cannot renew its session.
-    pub(super) fn renewal(&self, callers: &KnownCallers<'_>, replay: &Replay) -> ReplayResult {
-        let Some(start) = &replay.session_start else { return ReplayResult::Served };
-        let terms = start.call.session_start();
-        if let Some([provider, _, audience]) = terms.token {
-            return if callers.issuers.trusts(provider, audience) {
-                ReplayResult::Served
-            } else {
-                ReplayResult::UnknownCaller
-            };
-        }
-
-        let starter = match callers.recall(start) {
-            Ok(starter) => starter.caller,
-            // That is the same in every Region.
-            Err(ReplayResult::CallerGone) => return ReplayResult::Served,
-            Err(result) => return result,
-        };
-        let request = AssumeRoleRequest {
-            role_arn: terms.role_arn.to_owned(),
-            role_session_name: terms.role_session_name.to_owned(),
-            external_id: terms.external_id.map(str::to_owned),
-            tags: terms.tags.clone(),
-            transitive_tag_keys: terms.transitive_tag_keys.iter().cloned().collect(),
-            ..AssumeRoleRequest::default()
-        };
-        match self.authorise_session(
-            &starter,
-            &request,
-            terms.source_identity,
-            callers.directory.role(terms.role_arn).as_deref(),
-        ) {
-            Ok(()) => self.renewal(callers, start),
-            Err(_denied) => {
-                ReplayResult::MissingFact("whether AssumeRole was signed for the global endpoint".to_owned())
-            }
         }
     }
 }

@@ -134,19 +134,30 @@ impl World {
         let first = self.sites[at].disk.regional.grants_of(&key_id, None).next().map(|grant| grant.grant_id);
         let body = match first {
             Some(grant_id) => RegionalBody::DeleteGrant { key_id, grant_id },
-            None => RegionalBody::CreateGrant(Box::new(NewGrant {
-                key_id,
-                grant_id: GrantId::from_bytes(*cast::material(self.draw()).as_bytes()),
-                name: None,
-                grantee: GrantPrincipal::Service("ebs.amazonaws.com".to_owned()),
-                retiring: None,
-                names: Default::default(),
-                issuing_account: cast::account(),
-                operations: BTreeSet::from([GrantOperation::Decrypt]),
-                constraints: GrantConstraints::default(),
-                grant_limit: limits::GRANTS_PER_KEY_MAX,
-            })),
+            None => RegionalBody::CreateGrant(Box::new(new_grant(key_id, *cast::material(self.draw()).as_bytes()))),
         };
         self.acknowledge(at, key_id, body)
+    }
+
+    /// Creates a grant with a chosen ID, as `keys sync` does. Every store that is asked gets the same one.
+    pub(super) fn copy_grant(&mut self, at: usize, key_id: KeyId) -> bool {
+        let grant = NewGrant { is_id_chosen: true, ..new_grant(key_id, [u8::MAX; 32]) };
+        self.acknowledge(at, key_id, RegionalBody::CreateGrant(Box::new(grant)))
+    }
+}
+
+fn new_grant(key_id: KeyId, grant_id: [u8; 32]) -> NewGrant {
+    NewGrant {
+        key_id,
+        grant_id: GrantId::from_bytes(grant_id),
+        is_id_chosen: false,
+        name: None,
+        grantee: GrantPrincipal::Service("ebs.amazonaws.com".to_owned()),
+        retiring: None,
+        names: Default::default(),
+        issuing_account: cast::account(),
+        operations: BTreeSet::from([GrantOperation::Decrypt]),
+        constraints: GrantConstraints::default(),
+        grant_limit: limits::GRANTS_PER_KEY_MAX,
     }
 }

@@ -7,7 +7,7 @@ use super::requests::WINDOW_DAYS;
 use super::{Damage, Kind, Request, World};
 use crate::cast;
 use kms_core::recovery::copies::Departure;
-use kms_core::regional::{RegionalBody, SetAlias};
+use kms_core::regional::{RegionalBody, Removal, SetAlias};
 use kms_types::AliasName;
 use std::sync::Arc;
 
@@ -116,6 +116,33 @@ pub fn revoked_grant_of_a_key_that_an_older_copy_keeps() -> Result<(), String> {
     world.converge()
 }
 
+/// Two stores of one Region create a grant with the same ID, and their files are merged. The first store `revokes` it, or
+/// keeps it.
+pub fn one_grant_id_in_two_stores(revokes: bool, has_folders: bool) -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    let key_id = world.keys[0];
+    world.configure_folders(has_folders);
+    world.ask(0, Request::Replicate(1), 0);
+    world.copy_disk(1);
+    assert!(world.copy_grant(1, key_id));
+    if revokes {
+        world.ask(1, Request::ChangeGrant, 0);
+        assert!(!world.copy_grant(1, key_id));
+    }
+    world.back_up(1);
+
+    world.now = world.now.plus(World::day().days(1));
+    assert!(world.put_copy_back(1) && world.copy_grant(1, key_id));
+    if revokes {
+        // The first store's revocation wins against the later request.
+        world.forget_additions(1, key_id);
+    }
+    world.settle()?;
+    world.restore_backup(0)?;
+    assert_eq!(world.sites[1].disk.regional.grant_count_of(&key_id), usize::from(!revokes));
+    world.converge()
+}
+
 /// A replica with a grant is destroyed. The only Regions that know of that are lost, so the replica returns.
 pub fn grant_of_a_destroyed_replica_that_returns() -> Result<(), String> {
     let mut world = World::with_key(Kind::MultiRegion);
@@ -148,7 +175,10 @@ pub fn requests_to_a_former_replica(loses_disk: bool) -> Result<(), String> {
     world.settle()?;
     world.restore_backup(1)?;
     assert!(world.restore_to_end(world.read_folder(1).unwrap())?);
-    assert_eq!(world.sites[1].disk.regional.aliases_of(&key_id).count(), 0);
+    let store = &world.sites[1].disk.regional;
+    assert_eq!(store.aliases_of(&key_id).count(), 0);
+    // `keys sync` would repeat a tombstone with the stamp of a request in other Regions.
+    assert!(!store.removals().any(|(removal, stamp)| matches!(removal, Removal::Grant(..)) && stamp.is_of_request()));
     world.converge()
 }
 

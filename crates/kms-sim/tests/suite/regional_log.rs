@@ -95,6 +95,7 @@ fn create_grant(key: u8, grant: u8, name: Option<u8>, parameters: u8) -> Regiona
         operations: BTreeSet::from([GrantOperation::Decrypt]),
         constraints: GrantConstraints::default(),
         grant_limit: GRANT_LIMIT,
+        is_id_chosen: false,
     }))
 }
 

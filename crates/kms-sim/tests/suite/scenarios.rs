@@ -29,6 +29,15 @@ fn a_grant_stays_revoked_when_a_destruction_becomes_void() -> Result<(), String>
 }
 
 #[test]
+fn two_stores_with_one_grant_id_merge_and_a_revocation_wins() -> Result<(), String> {
+    for revokes in [false, true] {
+        scenarios::one_grant_id_in_two_stores(revokes, false)?;
+        scenarios::one_grant_id_in_two_stores(revokes, true)?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_destroyed_replica_returns_with_its_grant() -> Result<(), String> {
     scenarios::grant_of_a_destroyed_replica_that_returns()
 }

@@ -39,7 +39,7 @@ Examples:
   AWS_CONFIG_FILE=prod/aws.config meridian agent      with the Regions of `meridian init`
   meridian agent --ca ca.pem --endpoint us-east-1=https://kms-use1.example.net:8710 \\
       --endpoint eu-west-1=https://kms-euw1.example.net:8710
-  meridian agent -- sops decrypt secrets.yaml         for one program, until it ends
+  meridian agent --kms-only -- sops decrypt app.yaml  for one program, until it ends
   meridian agent status                               can every call fail over?
   kill -HUP PID                                       read access keys and authorities again
 
@@ -71,6 +71,10 @@ pub(crate) struct AgentArgs {
     /// How long a Region may be silent before the next one is asked. Keep it above three round trips [default: 800ms].
     #[arg(long, value_name = "TIME", value_parser = patience)]
     patience: Option<Duration>,
+    /// Send only the PROGRAM's calls for KMS to the agent, and those for STS if its credentials are a role's. Its other
+    /// services keep their endpoints.
+    #[arg(long)]
+    kms_only: bool,
     /// Run this program with the agent as its endpoint, and exit with its exit code.
     #[arg(last = true, value_name = "PROGRAM")]
     program: Vec<OsString>,
@@ -94,8 +98,9 @@ pub(crate) fn run(args: AgentArgs) -> anyhow::Result<()> {
     // A program shares the agent's standard error.
     let filter = if args.program.is_empty() { "info" } else { "warn" };
     let log = Log::start(&LogConfig { format, filter: filter.to_owned() }, None)?;
-    hardening::harden_process();
-    hardening::raise_descriptor_limit();
+    if args.program.is_empty() {
+        set_limits();
+    }
 
     let outcome = runtime.block_on(serve(args).boxed_local());
     runtime.shutdown_timeout(LOOKUP_DEADLINE);
@@ -103,6 +108,12 @@ pub(crate) fn run(args: AgentArgs) -> anyhow::Result<()> {
         0 => Ok(()),
         code => Err(ExitOfProgram(code).into()),
     }
+}
+
+/// Sets the limits of this process. A program would inherit them, so it must have started before.
+fn set_limits() {
+    hardening::harden_process();
+    hardening::raise_descriptor_limit();
 }
 
 /// Serves until a signal or the end of the program, and returns the exit code.
@@ -117,10 +128,16 @@ async fn serve(args: AgentArgs) -> anyhow::Result<u8> {
         return Ok(0);
     }
 
+    if args.kms_only {
+        for name in environment::overridden() {
+            tracing::warn!("the program runs without {name}, also for other services; set it in their clients instead");
+        }
+    }
+
     // The program may need its keys while it shuts down, so the agent ends after it.
-    let environment = environment::for_program(&agent, args.profiles.first());
+    let environment = environment::for_program(&agent, args.profiles.first(), args.kms_only);
     let ended = CancellationToken::new();
-    let program = super::program::run(args.program, &environment, &signals.shutdown, Hangup::Kept);
+    let program = super::program::run(args.program, &environment, &signals.shutdown, Hangup::Kept, set_limits);
     let (code, ()) = tokio::join!(program.inspect(|_| ended.cancel()), agent.run(signals.reloads, ended.clone()));
     code
 }

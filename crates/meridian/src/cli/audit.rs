@@ -3,27 +3,31 @@
 
 mod archive;
 mod cloudtrail;
-mod follow;
+mod copies;
 mod mirror;
-mod mirrored;
-mod online;
-mod places;
 mod progress;
 mod reconcile;
 mod records;
-mod remote;
+mod search;
 mod tail;
 mod verify;
 
 pub(super) use mirror::DevelopmentMirror;
 
-use super::cluster::ClusterArgs;
+use super::cluster::{ClusterArgs, none_running};
 use crate::exit::Failure;
-use crate::output::Format;
+use crate::output::{self, Format};
 use clap::{Args, Subcommand};
+use kms_audit::Check;
+use kms_client::audit::{Followers, Members, Opened, OwnLogs, Sources};
 use kms_client::keys::{aliases, is_alias};
-use mirrored::{MirrorArg, Mirrored};
+use kms_dev::runtime_file;
+use kms_types::ClusterId;
+use progress::Progress;
+use search::Form;
 use std::path::PathBuf;
+use std::sync::Arc;
+use verify::DaysArgs;
 
 /// Read audit logs, verify that they are unaltered, and reconcile all Regions.
 #[derive(Debug, Args)]
@@ -35,6 +39,7 @@ Examples:
   meridian audit search --cloudtrail > all.json     for programs that read CloudTrail's files
   meridian audit verify --cluster prod              finds edited, removed and moved records
   meridian audit verify --from 2026-11-28           the same, from this day on
+  meridian audit verify --archive DIR               an archive alone, on any machine
   meridian audit verify audit-eu-west-1-*           copies, with witnesses.jsonl beside them
   meridian audit reconcile --data-dir DIR           compares all Regions and their checkpoints
   meridian audit reconcile --key KEY                also lists every use of one key
@@ -48,9 +53,9 @@ Otherwise they read audit/ in the Regions' data directories. DIR is the director
 cluster, of one of its Regions, or the data_dir of a node; the default is the development cluster
 that runs at --port. While a log is being written, its last line can be unfinished.
 
-Closed pieces are compressed (zstdcat reads them). Archived pieces are read from the folders that
---archive names, and without --cluster from the folder in their note. For missing and expired ones,
-verify and reconcile use the signed notes.
+--mirror and --archive add their records, or are read alone if no cluster is named. Each record is
+read once, and the commands name the records that no source has. With --archive, those are a finding
+of verify and reconcile unless they have expired.
 
 Exit codes: 0 no findings   1 findings, which are listed   2 wrong command line
   69 nothing to read, or a Region does not answer")]
@@ -60,7 +65,7 @@ pub(crate) struct AuditArgs {
     /// Directory of a development cluster, of a Region of it, or a node's data_dir.
     #[arg(long, value_name = "DIR", global = true)]
     data_dir: Option<PathBuf>,
-    /// Folder with archived records, if it is not the one in their signed note. May be given several times.
+    /// Also read this archive of a Region or a mirror, or a copy of it. May be given several times.
     #[arg(long = "archive", value_name = "DIR", global = true)]
     archives: Vec<PathBuf>,
     /// Ask the running Regions of the cluster instead of reading files. --cluster does this too.
@@ -71,6 +76,14 @@ pub(crate) struct AuditArgs {
     /// Output format.
     #[arg(long, value_enum, default_value_t, global = true)]
     output: Format,
+}
+
+/// The option that names a mirror.
+#[derive(Debug, Args)]
+struct MirrorArg {
+    /// Also read the directory of `meridian audit mirror`, which has the records from before a lost disk.
+    #[arg(long, value_name = "DIR")]
+    mirror: Option<PathBuf>,
 }
 
 /// Most records of each Region that a search prints by default.
@@ -113,7 +126,8 @@ enum AuditCommand {
   meridian audit verify --cluster prod
   meridian audit verify --data-dir /var/lib/meridian
   meridian audit verify --mirror DIR --cluster prod   also the records from before a lost disk
-  meridian audit verify --mirror DIR                  the mirror alone")]
+  meridian audit verify --mirror DIR                  the mirror alone
+  meridian audit verify --archive DIR --from 2026-01-01   an archive whose older files were deleted")]
     Verify {
         /// Files of one Region's log, in one directory; default: the logs of all Regions.
         #[arg(value_name = "FILE", conflicts_with_all = ["data_dir", "from", "to", "mirror"])]
@@ -122,7 +136,7 @@ enum AuditCommand {
         #[arg(long, value_name = "ID")]
         cluster_id: Option<String>,
         #[command(flatten)]
-        days: places::DaysArgs,
+        days: DaysArgs,
         #[command(flatten)]
         mirror: MirrorArg,
     },
@@ -138,7 +152,7 @@ enum AuditCommand {
         #[arg(long = "witnesses", value_name = "COUNT")]
         countersignatures: Option<usize>,
         #[command(flatten)]
-        days: places::DaysArgs,
+        days: DaysArgs,
         #[command(flatten)]
         mirror: MirrorArg,
     },
@@ -175,7 +189,8 @@ fn resolve_alias(args: &mut AuditArgs) -> anyhow::Result<()> {
             Failure::usage(format!("only running Regions know {alias}; with --data-dir, use the key's ID")).into()
         );
     }
-    let client = args.cluster.connect()?;
+    let client =
+        args.cluster.connect().inspect_err(|_| output::note(format_args!("Only running Regions know {alias}.")))?;
     let regions = match region {
         Some(region) => vec![client.known(&region)?],
         None => client.regions().cloned().collect(),
@@ -184,68 +199,121 @@ fn resolve_alias(args: &mut AuditArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+impl AuditArgs {
+    /// Returns the sources that the options name. Without any, that is the development cluster.
+    fn sources(&self, mirror: Option<&PathBuf>) -> anyhow::Result<Sources> {
+        let mut sources = Sources { mirror: mirror.cloned(), archives: self.archives.clone(), ..Sources::default() };
+        if let Some(directory) = &self.data_dir {
+            sources.own = OwnLogs::Files(directory.clone());
+            return Ok(sources);
+        }
+        if self.online || self.cluster.names_file() {
+            sources.own = OwnLogs::Running(self.cluster.connect()?, super::runtime()?.handle());
+            return Ok(sources);
+        }
+
+        let port = self.cluster.port();
+        let names_folders = !self.cluster.has_port() && (mirror.is_some() || !self.archives.is_empty());
+        let running = if names_folders && mirror.is_some() { None } else { runtime_file::read(port)? };
+        match running {
+            Some(_) if names_folders && sources.is_of_other_cluster(&self.cluster.find()?.cluster_id)? => {}
+            Some(running) => sources.own = OwnLogs::Files(running.data_dir),
+            None if names_folders => {}
+            None => return Err(none_running(port).into()),
+        }
+        Ok(sources)
+    }
+
+    /// The same for a search, which also reads the mirror of a development cluster.
+    fn sources_to_search(&self, mirror: Option<&PathBuf>) -> anyhow::Result<Sources> {
+        let mut sources = self.sources(mirror)?;
+        let is_development =
+            self.data_dir.is_none() && !self.cluster.names_file() && !matches!(sources.own, OwnLogs::None);
+        if is_development && mirror.is_none() {
+            let has_logs = |folder: &PathBuf| {
+                kms_audit::MirrorDirectory::logs(folder)
+                    .is_ok_and(|logs| logs.iter().any(|log| !log.files.pieces().is_empty()))
+            };
+            sources.mirror = DevelopmentMirror::folder(self.cluster.port()).filter(has_logs);
+        }
+        Ok(sources)
+    }
+}
+
+/// Verifies the copies among the sources, and lists the logs. Also returns what ends the display of progress.
+fn check(sources: &Sources, days: DaysArgs) -> anyhow::Result<(Opened<Check>, impl FnOnce() + use<>)> {
+    let progress = Arc::new(Progress::new());
+    let shown = Arc::clone(&progress);
+    let report: kms_client::audit::Progress = Arc::new(move |file, read, length| shown.report(file, read, length));
+
+    let opened = sources.check(days.into(), &report)?;
+    opened.remarks.iter().for_each(output::note);
+    Ok((opened, move || progress.end()))
+}
+
+/// Finds the cluster for `tail --follow` or a mirror. `note` gets the messages for the operator.
+async fn followers(cluster: &ClusterArgs, note: fn(String)) -> anyhow::Result<Arc<Followers>> {
+    let finding = cluster.clone();
+    let members =
+        if cluster.names_file() { Members::Reported } else { Members::Found(Box::new(move || finding.find().ok())) };
+    Ok(Followers::of(cluster.find()?, members, cluster.timeout(), note).await?)
+}
+
 pub(crate) fn run(mut args: AuditArgs) -> anyhow::Result<()> {
     resolve_alias(&mut args)?;
-    let asks = args.online || args.cluster.names_file() && args.data_dir.is_none();
-    let client = || args.cluster.connect();
     if args.data_dir.is_some() && args.cluster.has_option() {
         return Err(Failure::usage("--data-dir reads files, --cluster asks Regions: name one of them").into());
     }
-    let names_regions = asks || args.data_dir.is_some() || args.cluster.has_port();
-    let source = places::Source { data_dir: args.data_dir, port: args.cluster.port(), archives: args.archives };
-    let logs = |days, named: MirrorArg| {
-        let spans = Mirrored::open(named.mirror.as_deref(), &source.archives)?.spans()?;
-        let mut logs = if asks { places::Logs::of_cluster(&client()?, &source.archives) } else { source.logs() }?;
-        logs.mirror = mirrored::check(spans, Some(&logs), days)?;
-        logs.limited(days)
-    };
+
+    let format = args.output;
     match args.command {
-        AuditCommand::Archive(asked) if asked.name_files() || source.data_dir.is_some() => {
+        AuditCommand::Archive(asked) if asked.name_files() || args.data_dir.is_some() => {
             Err(Failure::usage("only a running Region archives its log; use --cluster or --port").into())
         }
-        AuditCommand::Archive(asked) => archive::run(&client()?, &asked, args.output),
-        AuditCommand::Mirror(_) if source.data_dir.is_some() => {
+        AuditCommand::Archive(asked) => archive::run(&args.cluster.connect()?, &asked, format),
+        AuditCommand::Mirror(_) if args.data_dir.is_some() => {
             Err(Failure::usage("a mirror copies from running Regions; use --cluster or --port").into())
         }
         AuditCommand::Mirror(asked) => mirror::run(&args.cluster, asked),
-        AuditCommand::Tail { count, follow: true, filter } => tail::follow(&args.cluster, count, &filter, args.output),
-        AuditCommand::Tail { count, filter, .. } if asks => online::tail(&client()?, count, &filter, args.output),
-        AuditCommand::Tail { count, filter, .. } => records::tail(&source, count, &filter, args.output),
-        AuditCommand::Search { limit, cloudtrail, filter, mirror: MirrorArg { mirror } } => {
+
+        AuditCommand::Tail { count, follow: true, filter } => tail::follow(&args.cluster, count, &filter, format),
+        AuditCommand::Tail { count, ref filter, .. } => search::tail(&args.sources(None)?, count, filter, format),
+        AuditCommand::Search { limit, cloudtrail, ref filter, ref mirror } => {
             filter.filter()?;
-            let is_development = source.data_dir.is_none() && !args.cluster.names_file();
-            let mirrored = match &mirror {
-                None if is_development => {
-                    Mirrored::open(DevelopmentMirror::folder(source.port).as_deref(), &[]).unwrap_or_default()
-                }
-                named => Mirrored::open(named.as_deref(), &source.archives)?,
-            };
-            let limit = limit.unwrap_or(if cloudtrail { usize::MAX } else { LIMIT_DEFAULT });
-            let files = || anyhow::Ok(if mirror.is_none() || names_regions { source.logs()?.logs } else { Vec::new() });
-            match (asks, cloudtrail) {
-                (true, true) => online::export(&client()?, &mirrored, limit, &filter),
-                (true, false) => online::search(&client()?, &mirrored, limit, &filter, args.output),
-                (false, true) => records::export(&files()?, &mirrored, limit, &filter),
-                (false, false) => records::search(&files()?, &mirrored, limit, &filter, args.output),
+            let (form, usual_limit) =
+                if cloudtrail { (Form::CloudTrail, usize::MAX) } else { (Form::Merged(format), LIMIT_DEFAULT) };
+            search::search(&args.sources_to_search(mirror.mirror.as_ref())?, limit.unwrap_or(usual_limit), filter, form)
+        }
+
+        AuditCommand::Verify { ref files, ref cluster_id, days, ref mirror } => {
+            let cluster = cluster_id.as_deref().map(ClusterId::parse).transpose()?;
+            if files.is_empty() {
+                let (opened, end_progress) =
+                    check(&Sources { cluster, ..args.sources(mirror.mirror.as_ref())? }, days)?;
+                return verify::run(opened, end_progress, format);
             }
+            if args.online || args.cluster.has_option() {
+                return Err(
+                    Failure::usage("name files, or ask the Regions with --cluster or --online, but not both").into()
+                );
+            }
+            let opened =
+                verify::of_files(files, &Sources { archives: args.archives.clone(), cluster, ..Sources::default() })?;
+            opened.remarks.iter().for_each(output::note);
+            verify::run(opened, || (), format)
         }
-        AuditCommand::Verify { days, mirror: MirrorArg { mirror: Some(directory) }, .. } if !names_regions => {
-            verify::of_mirror(
-                &mirrored::check(Mirrored::open(Some(&directory), &source.archives)?.spans()?, None, days)?,
-                args.output,
-            )
-        }
-        AuditCommand::Verify { files, days, mirror, .. } if files.is_empty() => {
-            verify::run(&logs(days, mirror)?, args.output)
-        }
-        AuditCommand::Verify { .. } if args.online || args.cluster.has_option() => {
-            Err(Failure::usage("name files, or ask the Regions with --cluster or --online, but not both").into())
-        }
-        AuditCommand::Verify { files, cluster_id, .. } => {
-            verify::run(&places::of_files(&files, cluster_id.as_deref(), &source.archives)?, args.output)
-        }
-        AuditCommand::Reconcile { key, countersignatures, days, mirror } => {
-            reconcile::run(&logs(days, mirror)?, key.as_deref(), countersignatures, args.output)
+        AuditCommand::Reconcile { ref key, countersignatures, days, ref mirror } => {
+            let key = reconcile::key_of(key.as_deref())?;
+            // Only the Regions have each other's checkpoints and the journal of changes.
+            let mut sources = args.sources(mirror.mirror.as_ref())?;
+            if let OwnLogs::None = sources.own {
+                let text = "reconcile needs --cluster or --data-dir; `meridian audit verify` checks a folder alone";
+                let running = runtime_file::read(args.cluster.port())?.ok_or_else(|| Failure::unavailable(text))?;
+                sources.own = OwnLogs::Files(running.data_dir);
+            }
+
+            let (opened, end_progress) = check(&sources, days)?;
+            reconcile::run(opened, end_progress, reconcile::Asked { sources: &sources, key, countersignatures, format })
         }
     }
 }

@@ -73,7 +73,7 @@ struct Calls {
     /// Region.
     region: String,
     /// Only these operations of KMS or STS, such as Encrypt,Decrypt.
-    #[arg(long, value_delimiter = ',', value_name = "A,B", value_parser = parse_operation)]
+    #[arg(long, value_delimiter = ',', value_name = "A,B", value_parser = |text: &str| parse_operation(kms_audit::event_name(text).unwrap_or(text)))]
     operations: Vec<String>,
     /// Only this share of the calls, such as 30%.
     #[arg(long, default_value = "100%", value_parser = parse_share)]

@@ -200,7 +200,7 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
         if args.demo {
             tasks.spawn(demo::application(&running.cluster)?);
         }
-        super::program::run(args.program, &environment, &shutdown, Hangup::Passed).await
+        super::program::run(args.program, &environment, &shutdown, Hangup::Passed, || ()).await
     })?;
     match code.ok_or_else(|| Failure::failed("interrupted before the command was started"))? {
         0 => Ok(()),

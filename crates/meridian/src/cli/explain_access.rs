@@ -24,11 +24,11 @@ Key policies, tags, aliases and grants belong to one Region, so the answer is fo
 The request is assumed to use TLS. Add other condition keys with --fact, such as
 --fact aws:SourceIp=203.0.113.7.")]
 pub(crate) struct ExplainAccessArgs {
-    /// Name of a user or a role; ARN of a user, a role or a role session; or an access key ID.
-    #[arg(long, value_name = "NAME|ARN|ACCESS_KEY")]
+    /// Name of a user or a role, such as orders or role/Shop; ARN of a user, a role or a role session; or an access key ID.
+    #[arg(long, value_name = "NAME|ARN|ACCESS_KEY", value_parser = super::names::caller)]
     principal: String,
-    /// The action with its prefix, such as kms:Decrypt.
-    #[arg(long)]
+    /// The action, such as kms:Decrypt or Decrypt.
+    #[arg(long, value_parser = super::names::action)]
     action: String,
     /// Key ID, key ARN, alias name or alias ARN; not for actions without a key, such as kms:ListKeys.
     #[arg(long)]

@@ -31,12 +31,13 @@ pub(super) enum Hangup {
 }
 
 /// Runs a program to its end, and returns its exit code as a shell would. `shutdown` only prevents its start: afterwards
-/// the program decides what a signal means.
+/// the program decides what a signal means. `started` is for changes of this process that the program must not inherit.
 pub(super) async fn run(
     command: Vec<OsString>,
     environment: &Environment,
     shutdown: &CancellationToken,
     hangup: Hangup,
+    started: fn(),
 ) -> anyhow::Result<u8> {
     guard::start()?;
     let mut signals = listen(hangup)?;
@@ -56,6 +57,8 @@ pub(super) async fn run(
             return Ok(if error.kind() == ErrorKind::NotFound { 127 } else { 126 });
         }
     };
+
+    started();
 
     let mut kill_at = None;
     loop {

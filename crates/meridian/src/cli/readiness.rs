@@ -35,8 +35,8 @@ pub(crate) struct ReadinessArgs {
     /// Only the uses of this key: its ID, ARN or alias.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Only the uses of this user or role: its ARN or name.
-    #[arg(long, value_name = "PRINCIPAL")]
+    /// Only the uses of this user or role: a name such as orders or role/Shop, or an ARN.
+    #[arg(long, value_name = "PRINCIPAL", value_parser = super::names::caller)]
     principal: Option<String>,
     /// A TOML file of uses that are meant to stop. Each `[[use]]` has a principal or a key, and may have an operation
     /// and a home.
@@ -65,8 +65,8 @@ pub(crate) fn run(args: ReadinessArgs) -> anyhow::Result<()> {
     };
 
     let mut forecast = super::runtime()?.block_on(readiness::forecast(&client, &question))?;
-    for number in expected.map(|expected| expected.mark(&mut forecast)).unwrap_or_default() {
-        output::note(format_args!("meridian: warning: entry {number} of --expected matches no use that stops"));
+    for warning in expected.map(|expected| expected.mark(&mut forecast)).unwrap_or_default() {
+        output::note(format_args!("meridian: warning: {warning}"));
     }
     match args.output {
         Format::Json => output::advice_json(&forecast)?,
@@ -91,17 +91,21 @@ fn print(forecast: &Forecast) {
 
         let refused =
             uses().filter(|usage| usage.verdict == Verdict::Continues).map(|usage| (cells(usage), refusals(usage)));
-        let heading =
-            format!("\nThese continue without {}, but the agent stops at a Region that refuses:", period.region);
+        let heading = format!(
+            "\nThese continue without {}, unless the program gives up at a Region that refuses:",
+            period.region
+        );
         print_table(&heading, refused.filter(|(_, refusals)| !refusals.is_empty()));
     }
 
-    let openings = forecast.allowed_elsewhere.iter().map(|opening| {
-        let cells =
-            vec![opening.caller.clone(), opening.key.clone(), opening.operation.to_owned(), grouped(opening.calls)];
-        (cells, vec![format!("{} refuses it, and {} would allow it.", opening.home, opening.regions.join(" and "))])
-    });
-    print_table("\nDenied at home, but allowed elsewhere:", openings);
+    for (heading, remarks) in forecast.remarks() {
+        let rows = remarks.iter().map(|remark| {
+            let cells =
+                vec![remark.caller.clone(), remark.key_label(), remark.operation.to_owned(), grouped(remark.calls)];
+            (cells, vec![remark.cause.clone()])
+        });
+        print_table(&format!("\n{heading}:"), rows);
+    }
 
     let staying = forecast.callers_of_one_region();
     if !staying.is_empty() {
@@ -129,7 +133,7 @@ fn print_table(heading: &str, rows: impl Iterator<Item = (Vec<String>, Vec<Strin
 }
 
 fn cells(usage: &UseForecast) -> Vec<String> {
-    vec![usage.caller.clone(), usage.key.clone(), usage.operation.to_owned(), grouped(usage.calls)]
+    vec![usage.caller.clone(), usage.key_label(), usage.operation.to_owned(), grouped(usage.calls)]
 }
 
 fn notes(usage: &UseForecast) -> Vec<String> {

@@ -23,6 +23,11 @@ pub(super) struct Runtime {
 }
 
 impl Runtime {
+    /// Returns the handle with which a library runs its calls.
+    pub(super) fn handle(&self) -> Handle {
+        self.handle.clone()
+    }
+
     /// Runs a future to its end. The future may call this function again.
     pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         tokio::task::block_in_place(|| self.handle.block_on(future.boxed_local()))

@@ -1,8 +1,8 @@
 //! The public keys that verify the statements which Regions sign.
 
+use kms_audit::RegionKeys;
 use kms_client::Client;
 use kms_crypto::SigningPublicKey;
-use kms_node::signatures::RegionKeys;
 use kms_proto::cluster::v1::ListSigningKeysRequest;
 use kms_types::RegionName;
 

@@ -33,27 +33,12 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
     Fit::default().table(header, rows)
 }
 
-/// Lays rows out under a header, each with whole sentences below it.
-pub(crate) fn table_with_notes(header: &[&str], rows: impl IntoIterator<Item = (Vec<String>, Vec<String>)>) -> String {
-    let (rows, notes): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
-    let mut notes = [Vec::new()].into_iter().chain(notes);
-
-    let mut lines = Vec::new();
-    for line in table(header, rows).lines() {
-        lines.push(line.to_owned());
-        lines.extend(
-            notes.next().into_iter().flatten().map(|note| format!("    {}", note.replace(char::is_control, " "))),
-        );
-    }
-    lines.join("\n")
-}
-
 /// Lays rows out with whole sentences in a last column. Without room for that column, they stand below each row.
 pub(crate) fn table_with_sentences(header: &[&str], heading: &str, rows: Vec<(Vec<String>, Vec<String>)>) -> String {
     let cells = table(header, rows.iter().map(|(cells, _)| cells.clone()));
     let start = cells.lines().map(|line| line.chars().count()).max().unwrap_or_default() + GAP;
     if !is_wide() && start + SENTENCE_MIN > COLUMNS {
-        return table_with_notes(header, rows);
+        return Fit::default().table_with_notes(header, rows);
     }
 
     let last_column = [vec![heading.to_owned()]].into_iter().chain(rows.into_iter().map(|(_, sentences)| sentences));
@@ -69,6 +54,25 @@ impl Fit<'_> {
     /// Lays rows out under a header.
     pub(crate) fn table(self, header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
         self.table_of(header, &rows.into_iter().collect::<Vec<_>>(), is_wide())
+    }
+
+    /// Lays rows out under a header, each with whole sentences below it.
+    pub(crate) fn table_with_notes(
+        self,
+        header: &[&str],
+        rows: impl IntoIterator<Item = (Vec<String>, Vec<String>)>,
+    ) -> String {
+        let (rows, notes): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+        let mut notes = [Vec::new()].into_iter().chain(notes);
+
+        let mut lines = Vec::new();
+        for line in self.table(header, rows).lines() {
+            lines.push(line.to_owned());
+            lines.extend(
+                notes.next().into_iter().flatten().map(|note| format!("    {}", note.replace(char::is_control, " "))),
+            );
+        }
+        lines.join("\n")
     }
 
     /// Returns the layout for rows that are printed as they arrive. `widths` are those of their usual values.

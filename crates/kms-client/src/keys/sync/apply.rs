@@ -1,7 +1,11 @@
 //! Carries out a plan through the AWS API.
 
+use super::grant_planner::GrantPlanner;
+use super::key_plan::draft;
+use super::known_grants::KnownGrants;
 use super::planner::Planner;
-use super::{CONCURRENT_KEYS, Change, Options, PROGRESS_KEYS, Plan, Step, draft};
+use super::{CONCURRENT_KEYS, Change, Options, PROGRESS_KEYS, Plan, Step};
+use crate::keys::grant_terms;
 use crate::keys::survey::Replica;
 use crate::{Client, ClientError, ErrorKind, Event, Result};
 use futures::StreamExt as _;
@@ -18,8 +22,18 @@ const POLL_PAUSE: Duration = Duration::from_millis(50);
 
 /// The AWS KMS API of all Regions, with the caller's credentials.
 pub trait KmsApi {
+    /// Returns the ID of the caller's account, and asks `region` for it if necessary.
+    fn account(&self, region: &RegionName) -> impl Future<Output = Result<String>>;
+
     /// Calls an operation within a deadline. An error has the kind [`ErrorKind::Failed`] if it concerns only this request.
-    fn call(&self, region: &RegionName, operation: &str, request: &Value) -> impl Future<Output = Result<()>>;
+    /// `grant_id` is the ID that `CreateGrant` gives its grant.
+    fn call(
+        &self,
+        region: &RegionName,
+        operation: &str,
+        request: &Value,
+        grant_id: Option<&str>,
+    ) -> impl Future<Output = Result<()>>;
 }
 
 /// The result of a plan.
@@ -45,23 +59,30 @@ pub struct Failed {
     pub kind: ErrorKind,
 }
 
+/// The agreed steps of a change that are still needed.
+struct Remaining<'a> {
+    steps: Vec<&'a Step>,
+    /// Whether an agreed copy has become impossible, or the policy, aliases or tags need a step that was not agreed.
+    is_outdated: bool,
+}
+
+/// The Regions of a change that has failed as a whole. Their other keys do not each wait for the same error.
+type BrokenRoutes<'a> = Mutex<BTreeMap<(&'a RegionName, &'a RegionName), ClientError>>;
+
 /// Makes the calls of a plan. A refusal does not stop the other keys.
 pub async fn apply(client: &Client, api: &impl KmsApi, plan: &Plan) -> Outcome {
-    // After a Region has failed or refused the credentials, its other keys do not each wait for the same error.
-    let broken = &Mutex::new(BTreeMap::new());
-    let results = futures::stream::iter(&plan.changes).map(|change| async move {
-        let route = (&change.from, &change.region);
-        let known = broken.lock().get(&route).cloned();
-        let result = match known {
-            Some(error) => Err(error),
-            None => apply_change(client, api, &plan.options, change).await,
-        };
-        if let Err(error) = &result
-            && !error.is_refusal()
-        {
-            broken.lock().insert(route, error.clone());
+    // The revocations of all keys come first, because they need no majority, and copies wait for one.
+    let broken = &BrokenRoutes::default();
+    let revocations = futures::stream::iter(&plan.changes)
+        .map(|change| unless_broken(broken, change, repeat_revocations(client, api, change)));
+    let revoked: Vec<Result<()>> = revocations.buffered(CONCURRENT_KEYS).collect().await;
+
+    let results = futures::stream::iter(plan.changes.iter().zip(revoked)).map(|(change, revoked)| async move {
+        if change.steps.iter().all(is_revocation) {
+            return (change, revoked);
         }
-        (change, result)
+        let copied = unless_broken(broken, change, Box::pin(copy(client, api, &plan.options, change))).await;
+        (change, revoked.and(copied))
     });
 
     let mut outcome = Outcome::default();
@@ -84,64 +105,189 @@ pub async fn apply(client: &Client, api: &impl KmsApi, plan: &Plan) -> Outcome {
     outcome
 }
 
-async fn apply_change(client: &Client, api: &impl KmsApi, options: &Options, change: &Change) -> Result<()> {
-    let Change { key_id, from, region, .. } = change;
-    let (source, mut steps) = remaining_steps(client, options, change).await?;
-    let call = async |step: &Step, called: &RegionName| {
-        let key_arn = source.arn_in(called.as_str(), &format!("key/{key_id}"));
-        api.call(called, step.operation(), &step.request(&key_arn, region.as_str())).await
-    };
+async fn unless_broken<'a>(
+    broken: &BrokenRoutes<'a>,
+    change: &'a Change,
+    work: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let route = (&change.from, &change.region);
+    let known = broken.lock().get(&route).cloned();
+    if let Some(error) = known {
+        return Err(error);
+    }
 
-    if matches!(steps.first(), Some(Step::ReplicateKey { .. })) {
-        call(&steps.remove(0), from).await?;
+    let result = work.await;
+    if let Err(error) = &result
+        && !error.is_refusal()
+    {
+        broken.lock().insert(route, error.clone());
+    }
+    result
+}
+
+/// Revokes the grants that other Regions have revoked. A revocation is final, so these steps cannot become outdated.
+async fn repeat_revocations(client: &Client, api: &impl KmsApi, change: &Change) -> Result<()> {
+    let steps: Vec<&Step> = change.steps.iter().filter(|step| is_revocation(step)).collect();
+    if steps.is_empty() {
+        return Ok(());
+    }
+    check_account(api, change).await?;
+    let refused = call_all(api, change, &steps).await?;
+
+    // Another caller may have ended a grant meanwhile.
+    let region = change.region.as_str();
+    let ids = grant_ids(refused.iter().map(|(step, _)| *step));
+    let known = KnownGrants::read_all(client, &change.key_id, &BTreeSet::from([region]), &ids).await?;
+    let is_left =
+        |step: &Step| step.grant().is_some_and(|grant| known.of(region).present.contains_key(&grant.grant_id));
+    refused.into_iter().find(|(step, _)| is_left(step)).map_or(Ok(()), |(_, error)| Err(error))
+}
+
+async fn copy(client: &Client, api: &impl KmsApi, options: &Options, change: &Change) -> Result<()> {
+    let Change { key_id, from, region, basis, .. } = change;
+    check_account(api, change).await?;
+    let agreed: Vec<&Step> = change.steps.iter().filter(|step| !is_revocation(step)).collect();
+    let Remaining { mut steps, is_outdated } = remaining_steps(client, options, change, agreed).await?;
+
+    if let Some(step @ Step::ReplicateKey { .. }) = steps.first().copied() {
+        let primary_arn = basis.key_arn.replacen(&format!(":{region}:"), &format!(":{from}:"), 1);
+        api.call(from, step.operation(), &step.request(&primary_arn, region.as_str()), None).await?;
+        steps.remove(0);
     }
     await_replica(client, region, key_id).await?;
 
-    // A later step, such as the new policy, can give the caller the permission for an earlier one.
-    let mut refused = Vec::new();
-    for step in &steps {
-        match call(step, region).await {
-            Err(error) if error.is_refusal() => refused.push((step, error)),
-            result => result?,
+    let mut refused = call_all(api, change, &steps).await?;
+    if !refused.is_empty() {
+        // A later step, such as the new policy, can give the caller the permission for an earlier one. Another caller can
+        // make a step needless, for example by revoking its grant.
+        let again = remaining_steps(client, options, change, refused.iter().map(|(step, _)| *step).collect()).await?;
+        if refused.len() < steps.len() || again.steps.len() < refused.len() {
+            refused = call_all(api, change, &again.steps).await?;
         }
     }
-    let has_progressed = refused.len() < steps.len();
-    let mut first_error = None;
-    for (step, error) in refused {
-        match if has_progressed { call(step, region).await } else { Err(error) } {
-            Err(error) if error.is_refusal() => first_error = first_error.or(Some(error)),
-            result => result?,
-        }
+
+    match refused.into_iter().next() {
+        Some((_, error)) => Err(error),
+        None if is_outdated => Err(outdated()),
+        None => Ok(()),
     }
-    first_error.map_or(Ok(()), Err)
 }
 
-/// Plans the key again, and fails if it needs a step that the operator has not agreed to. A grant may have been revoked,
-/// or a name given to a new principal, since the plan was shown.
-async fn remaining_steps(client: &Client, options: &Options, change: &Change) -> Result<(Replica, Vec<Step>)> {
-    let Change { key_id, from, region, .. } = change;
-    let outdated = || ClientError::failed("the key has changed since the plan was made");
+/// Refuses a key of another account. DeleteAlias names no account, so it would delete the caller's own alias.
+async fn check_account(api: &impl KmsApi, change: &Change) -> Result<()> {
+    let account = &change.account;
+    let own = api.account(&change.region).await?;
+    if *account == own {
+        return Ok(());
+    }
+    Err(ClientError::failed(format!(
+        "the key belongs to the account {account}, and your AWS credentials to {own}; repeat the command with \
+         credentials of {account}"
+    )))
+}
+
+/// Makes the calls, and returns the refused ones. A grant stays if the creation of its replacement was refused.
+async fn call_all<'a>(api: &impl KmsApi, change: &Change, steps: &[&'a Step]) -> Result<Vec<(&'a Step, ClientError)>> {
+    let Change { region, basis, .. } = change;
+    let mut refused = Vec::new();
+    let mut uncopied = BTreeMap::<String, ClientError>::new();
+    for step in steps.iter().copied() {
+        if let Step::RevokeGrant(grant) = step
+            && let Some(error) = uncopied.get(&grant_terms::text(grant))
+        {
+            refused.push((step, error.clone()));
+            continue;
+        }
+
+        let copied = if let Step::CreateGrant(grant) = step { Some(grant) } else { None };
+        let request = step.request(&basis.key_arn, region.as_str());
+        match api.call(region, step.operation(), &request, copied.map(|grant| grant.grant_id.as_str())).await {
+            Err(error) if error.is_refusal() => {
+                uncopied.extend(copied.map(|grant| (grant_terms::text(grant), error.clone())));
+                refused.push((step, error));
+            }
+            result => result?,
+        }
+    }
+    Ok(refused)
+}
+
+/// Plans the key again, and returns those of the `agreed` steps that it still needs. A grant may have been revoked, or a
+/// name given to a new principal, since the plan was shown. Grants that have arrived since are left to the next run.
+async fn remaining_steps<'a>(
+    client: &Client,
+    options: &Options,
+    change: &Change,
+    mut agreed: Vec<&'a Step>,
+) -> Result<Remaining<'a>> {
+    let Change { key_id, from, also_from, region, basis, .. } = change;
+    let sources: BTreeSet<&str> = also_from.iter().map(String::as_str).chain([from.as_str()]).collect();
 
     // Only a Region that has the whole control log knows which principal a name means.
-    let catch_up = async |asked| client.ask(asked, client.operator(asked)?.sync(SyncRequest::default())).await;
-    futures::future::try_join(catch_up(from), catch_up(region)).await?;
+    let regions = sources.iter().copied().chain([region.as_str()]);
+    futures::future::try_join_all(regions.map(|asked| catch_up(client, asked))).await?;
 
-    let source = Replica::read(client, from, key_id).await?.ok_or_else(outdated)?;
-    let target = Replica::read(client, region, key_id).await?;
-    let planner = Planner { options, source: &source, to: region.as_str(), target: target.as_ref() };
-    if let Some(obstacle) = planner.obstacle() {
-        return Err(ClientError::failed(obstacle));
+    let asked = basis.asked_regions.iter().map(String::as_str).collect();
+    let known = KnownGrants::read_all(client, key_id, &asked, &grant_ids(agreed.iter().copied())).await?;
+    let grants = GrantPlanner { options, known: &known, sources: &sources, revoking: &BTreeSet::new() };
+    let target = Replica::read_without_grants(client, region, key_id).await?;
+
+    let mut needed = Vec::new();
+    let mut failures = Vec::new();
+    for source in &sources {
+        let source =
+            Replica::read_without_grants(client, &client.known(source)?, key_id).await?.ok_or_else(outdated)?;
+        let planner = Planner { options, source: &source, to: region.as_str(), target: target.as_ref() };
+        if let Some(obstacle) = planner.obstacle() {
+            return Err(ClientError::failed(obstacle));
+        }
+        let mut drafted = draft(client, &planner, &grants).await?;
+        needed.append(&mut drafted.steps);
+        failures.append(&mut drafted.failures);
     }
 
-    let steps = draft(client, &planner).await?.steps;
-    let identity = |step: &Step| (step.operation(), step.summary(), step.parameters().to_string());
-    let agreed: BTreeSet<_> = change.steps.iter().map(identity).collect();
-    if steps.iter().all(|step| agreed.contains(&identity(step))) { Ok((source, steps)) } else { Err(outdated()) }
+    // The plan's losses are those of the policy that the target had then.
+    let has_same_policy = target.as_ref().map(|target| &target.properties.policy) == basis.replaced_policy.as_ref();
+    agreed.retain(|step| has_same_policy || !matches!(step, Step::PutKeyPolicy(_)));
+
+    let identities: BTreeSet<_> = agreed.iter().map(|step| identity(step)).collect();
+    let mut new =
+        needed.iter().filter(|step| step.grant().is_none() && !identities.contains(&identity(step))).peekable();
+    if matches!(new.peek(), Some(Step::ReplicateKey { .. })) {
+        return Err(outdated());
+    }
+    let is_outdated = new.next().is_some() || !failures.is_empty();
+
+    let identities: BTreeSet<_> = needed.iter().map(identity).collect();
+    agreed.retain(|step| identities.contains(&identity(step)));
+    Ok(Remaining { steps: agreed, is_outdated })
+}
+
+async fn catch_up(client: &Client, region: &str) -> Result<()> {
+    let region = client.known(region)?;
+    client.ask(&region, client.operator(&region)?.sync(SyncRequest::default())).await.map(drop)
+}
+
+fn identity(step: &Step) -> (&'static str, String, String) {
+    (step.operation(), step.summary(), step.parameters().to_string())
+}
+
+fn grant_ids<'a>(steps: impl Iterator<Item = &'a Step>) -> BTreeSet<String> {
+    steps.filter_map(Step::grant).map(|grant| grant.grant_id.clone()).collect()
+}
+
+const fn is_revocation(step: &Step) -> bool {
+    matches!(step, Step::RepeatRevocation { .. })
+}
+
+fn outdated() -> ClientError {
+    ClientError::failed("the key has changed since the plan was made")
 }
 
 async fn await_replica(client: &Client, region: &RegionName, key_id: &str) -> Result<()> {
     let deadline = Instant::now() + client.change_timeout();
-    while Replica::read(client, region, key_id).await?.is_none_or(|replica| replica.key.key_state == "Creating") {
+    let is_creating = |replica: Replica| replica.key.key_state == "Creating";
+    while Replica::read_without_grants(client, region, key_id).await?.is_none_or(is_creating) {
         if Instant::now() >= deadline {
             return Err(ClientError::unavailable(format!("Region {region} did not install {key_id} in time")));
         }

@@ -1,11 +1,10 @@
 //! Decides the steps that copy one key's properties to one Region. It does no I/O.
 
+use super::grant_planner::GrantPlanner;
 use super::{Options, Step};
 use crate::keys::comparison::Property;
-use crate::keys::grant_terms::{copy_of, unmatched};
-use crate::keys::policy_text::{self, comparable, is_deleted};
+use crate::keys::policy_text::{self, comparable};
 use crate::keys::survey::Replica;
-use crate::text::counted;
 use std::collections::BTreeMap;
 
 /// A source, a target, and what may be changed.
@@ -23,6 +22,8 @@ pub(super) struct Draft {
     pub(super) steps: Vec<Step>,
     /// Sentences on what the steps leave out.
     pub(super) notes: Vec<String>,
+    /// Such sentences that make the command fail.
+    pub(super) failures: Vec<String>,
 }
 
 impl<'a> Planner<'a> {
@@ -59,7 +60,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the aliases that the key has on one side only, each with the Region that lacks it.
     pub(super) fn unshared_aliases(&self) -> Vec<(&'a str, &'a str)> {
-        if !self.copies(Property::Aliases) {
+        if !self.options.copies(Property::Aliases) {
             return Vec::new();
         }
 
@@ -72,7 +73,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the steps. `other_keys` has the unshared aliases that point to another key on the other side.
-    pub(super) fn draft(&self, other_keys: &BTreeMap<&str, String>) -> Draft {
+    pub(super) fn draft(&self, grants: &GrantPlanner<'_>, other_keys: &BTreeMap<&str, String>) -> Draft {
         let mut draft = Draft::default();
         if self.target.is_none() {
             // A replica gets its policy at once. The default policy would open it to the whole account meanwhile.
@@ -90,25 +91,21 @@ impl<'a> Planner<'a> {
                 .push(format!("Imported material is not copied. Import it in {}, and repeat the command.", self.to));
         }
 
-        if self.copies(Property::Grants) {
-            self.grants(&mut draft);
+        if self.options.copies(Property::Grants) {
+            grants.copy(&self.source.region, self.to, self.target_state(), &mut draft);
         }
         self.aliases(other_keys, &mut draft);
 
         // These come last, because they can take the permissions for the other steps from the caller.
         if let Some(target) = self.target {
-            if self.copies(Property::Tags) {
+            if self.options.copies(Property::Tags) {
                 self.tags(target, &mut draft);
             }
-            if self.copies(Property::Policy) {
+            if self.options.copies(Property::Policy) {
                 self.policy(target, &mut draft);
             }
         }
         draft
-    }
-
-    fn copies(&self, property: Property) -> bool {
-        self.options.only.is_empty() || self.options.only.contains(&property)
     }
 
     /// Returns the state of the target, or the state that it has after its creation.
@@ -130,34 +127,6 @@ impl<'a> Planner<'a> {
             "The replica keeps its own {what}. To copy all, run: meridian keys sync {} --from {region} --to {}",
             key.key_id, self.to
         )
-    }
-
-    fn grants(&self, draft: &mut Draft) {
-        let wanted = &self.source.properties.grants;
-        let present = self.target.map_or(&[][..], |target| &target.properties.grants);
-        for extra in unmatched(present, wanted) {
-            let step = Step::RevokeGrant(Box::new(extra.clone()));
-            if self.options.remove {
-                draft.steps.push(step);
-            } else {
-                draft.notes.push(self.kept(&format!("the grant to {}", step.summary())));
-            }
-        }
-
-        let missing = unmatched(wanted, present);
-        let state = self.target_state();
-        if matches!(state, "Enabled" | "Updating") {
-            draft.steps.extend(missing.into_iter().map(|grant| Step::CreateGrant(Box::new(copy_of(grant)))));
-        } else if !missing.is_empty() {
-            draft
-                .notes
-                .push(format!("{} cannot be created while the replica is {state}.", counted(missing.len(), "grant")));
-        }
-
-        let orphans = wanted.iter().filter(|grant| is_deleted(&grant.grantee_principal)).count();
-        if orphans > 0 {
-            draft.notes.push(format!("Not copied: {} whose grantee was deleted.", counted(orphans, "grant")));
-        }
     }
 
     fn aliases(&self, other_keys: &BTreeMap<&str, String>, draft: &mut Draft) {
@@ -238,21 +207,29 @@ impl<'a> Planner<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::keys::sync::known_grants::KnownGrants;
     use crate::keys::{grant_terms, survey};
+    use std::collections::BTreeSet;
 
-    /// Returns a replica whose policy, grant, alias and tag only its own Region has.
+    /// Returns a replica whose policy, alias and tag only its own Region has.
     fn distinct(region: &str) -> Replica {
         let mut replica = survey::example(region);
         replica.key.aliases.push(format!("alias/{region}"));
         replica.properties.policy = format!(r#"{{"Statement":{{"Sid":"{}"}}}}"#, region.to_uppercase());
-        replica.properties.grants.push(grant_terms::example("1", region));
         replica.properties.tags.insert(region.to_owned(), String::new());
         replica
     }
 
     fn operations(options: &Options, target: &Replica, other_keys: &[&str]) -> String {
         let planner = Planner { options, source: &distinct("us"), to: "eu", target: Some(target) };
-        let draft = planner.draft(&other_keys.iter().map(|alias| (*alias, "other".to_owned())).collect());
+        let mut known = KnownGrants::default();
+        for region in ["us", "eu"] {
+            let grant = grant_terms::example(region, region);
+            known.regions.entry(region.to_owned()).or_default().present.insert(region.to_owned(), grant);
+        }
+
+        let grants = GrantPlanner { options, known: &known, sources: &BTreeSet::new(), revoking: &BTreeSet::new() };
+        let draft = planner.draft(&grants, &other_keys.iter().map(|alias| (*alias, "other".to_owned())).collect());
         Vec::from_iter(draft.steps.iter().map(Step::operation)).join(" ")
     }
 
@@ -264,7 +241,7 @@ mod tests {
         );
         assert_eq!(
             operations(&Options { remove: true, ..Options::default() }, &distinct("eu"), &[]),
-            "RevokeGrant CreateGrant CreateAlias DeleteAlias UntagResource TagResource PutKeyPolicy"
+            "CreateGrant RevokeGrant CreateAlias DeleteAlias UntagResource TagResource PutKeyPolicy"
         );
     }
 

@@ -14,11 +14,23 @@ const PROPOSED_GRANT_BYTES_MAX: usize = 256 << 10;
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "the variants are the API's operations")]
 pub enum Step {
-    ReplicateKey { policy: String, description: String, tags: BTreeMap<String, String> },
+    ReplicateKey {
+        policy: String,
+        description: String,
+        tags: BTreeMap<String, String>,
+    },
     CreateGrant(Box<KeyGrant>),
     RevokeGrant(Box<KeyGrant>),
+    /// `RevokeGrant` for a grant that another Region has revoked.
+    RepeatRevocation {
+        grant: Box<KeyGrant>,
+        revoked_in: String,
+    },
     CreateAlias(String),
-    UpdateAlias { alias: String, former_key_id: String },
+    UpdateAlias {
+        alias: String,
+        former_key_id: String,
+    },
     DeleteAlias(String),
     TagResource(BTreeMap<String, String>),
     UntagResource(Vec<String>),
@@ -26,12 +38,24 @@ pub enum Step {
 }
 
 impl Step {
+    /// Returns whether the step changes a property that the policy of a session can test.
+    pub const fn changes_tags_or_aliases(&self) -> bool {
+        matches!(
+            self,
+            Self::CreateAlias(_)
+                | Self::UpdateAlias { .. }
+                | Self::DeleteAlias(_)
+                | Self::TagResource(_)
+                | Self::UntagResource(_)
+        )
+    }
+
     /// Returns the name of the operation.
     pub const fn operation(&self) -> &'static str {
         match self {
             Self::ReplicateKey { .. } => "ReplicateKey",
             Self::CreateGrant(_) => "CreateGrant",
-            Self::RevokeGrant(_) => "RevokeGrant",
+            Self::RevokeGrant(_) | Self::RepeatRevocation { .. } => "RevokeGrant",
             Self::CreateAlias(_) => "CreateAlias",
             Self::UpdateAlias { .. } => "UpdateAlias",
             Self::DeleteAlias(_) => "DeleteAlias",
@@ -45,7 +69,10 @@ impl Step {
     pub fn summary(&self) -> String {
         match self {
             Self::ReplicateKey { .. } => "with the policy, tags and description of the source".to_owned(),
-            Self::CreateGrant(grant) | Self::RevokeGrant(grant) => grant_terms::text(grant),
+            Self::CreateGrant(grant) | Self::RevokeGrant(grant) => describe(grant),
+            Self::RepeatRevocation { grant, revoked_in } => {
+                format!("{}, which {revoked_in} has revoked", describe(grant))
+            }
             Self::CreateAlias(alias) | Self::DeleteAlias(alias) => alias.clone(),
             Self::UpdateAlias { alias, former_key_id } => format!("{alias}, which points to {former_key_id} now"),
             Self::TagResource(tags) => {
@@ -53,6 +80,14 @@ impl Step {
             }
             Self::UntagResource(names) => names.join(", "),
             Self::PutKeyPolicy(_) => "replaces the policy by that of the source".to_owned(),
+        }
+    }
+
+    /// Returns the grant that the call creates or revokes.
+    pub fn grant(&self) -> Option<&KeyGrant> {
+        match self {
+            Self::CreateGrant(grant) | Self::RevokeGrant(grant) | Self::RepeatRevocation { grant, .. } => Some(grant),
+            _ => None,
         }
     }
 
@@ -93,7 +128,7 @@ impl Step {
                     "SourceArn": grant.source_arn,
                 })),
             }),
-            Self::RevokeGrant(grant) => json!({ "GrantId": grant.grant_id }),
+            Self::RevokeGrant(grant) | Self::RepeatRevocation { grant, .. } => json!({ "GrantId": grant.grant_id }),
             Self::CreateAlias(alias) | Self::UpdateAlias { alias, .. } | Self::DeleteAlias(alias) => {
                 json!({ "AliasName": alias })
             }
@@ -106,9 +141,18 @@ impl Step {
 
 impl Serialize for Step {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let step = json!({ "operation": self.operation(), "summary": self.summary(), "parameters": self.parameters() });
+        let mut step =
+            json!({ "operation": self.operation(), "summary": self.summary(), "parameters": self.parameters() });
+        if let Some(grant) = self.grant() {
+            step["grant_id"] = grant.grant_id.as_str().into();
+        }
         step.serialize(serializer)
     }
+}
+
+/// Returns the terms and the ID of a grant.
+pub(super) fn describe(grant: &KeyGrant) -> String {
+    format!("{} (ID {})", grant_terms::text(grant), grant.grant_id)
 }
 
 fn without_empty_members(mut object: Value) -> Value {
@@ -116,6 +160,12 @@ fn without_empty_members(mut object: Value) -> Value {
         members.retain(|_, value| ![json!(""), json!([]), json!({})].contains(value));
     }
     object
+}
+
+/// Returns the tags of a replica that get another value by these steps.
+pub(super) fn replaced_tags(steps: &[Step], present: &Replica) -> Vec<String> {
+    let tagged = steps.iter().filter_map(|step| if let Step::TagResource(tags) = step { Some(tags) } else { None });
+    tagged.flat_map(BTreeMap::keys).filter(|name| present.properties.tags.contains_key(*name)).cloned().collect()
 }
 
 /// Returns the key as it would be after these steps, and the number of changed grants that it does not reflect.
@@ -129,15 +179,18 @@ pub(super) fn result_of(steps: &[Step], present: Option<&Replica>) -> (ProposedK
     let mut grant_bytes = 0;
     let mut grants_left_out = 0;
     for step in steps {
-        if let Step::CreateGrant(grant) | Step::RevokeGrant(grant) = step {
-            grant_bytes += step.summary().len() + grant.grant_id.len() + grant.name.len();
+        if let Some(grant) = step.grant() {
+            grant_bytes += step.summary().len() + grant.name.len();
+            if grant_bytes > PROPOSED_GRANT_BYTES_MAX {
+                grants_left_out += 1;
+                continue;
+            }
         }
         match step {
-            Step::CreateGrant(_) | Step::RevokeGrant(_) if grant_bytes > PROPOSED_GRANT_BYTES_MAX => {
-                grants_left_out += 1
-            }
             Step::CreateGrant(grant) => key.new_grants.push(KeyGrant::clone(grant)),
-            Step::RevokeGrant(grant) => key.revoked_grant_ids.push(grant.grant_id.clone()),
+            Step::RevokeGrant(grant) | Step::RepeatRevocation { grant, .. } => {
+                key.revoked_grant_ids.push(grant.grant_id.clone());
+            }
             Step::CreateAlias(alias) | Step::UpdateAlias { alias, .. } => key.aliases.push(alias.clone()),
             Step::DeleteAlias(alias) => key.aliases.retain(|other| other != alias),
             Step::TagResource(tags) => key.tags.extend(tags.clone()),

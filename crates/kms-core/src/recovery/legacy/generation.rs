@@ -68,11 +68,16 @@ impl Generation {
                 }
                 None
             }
-            RegionalChange::DeleteAlias(account, name) => Some(Removal::Alias(*account, name.clone())),
-            RegionalChange::DeleteGrant(key_id, grant_id) => Some(Removal::Grant(*key_id, *grant_id)),
+            RegionalChange::DeleteAlias(account, name) => Some((Removal::Alias(*account, name.clone()), Stamp::at(at))),
+            // The grant may have ended with its replica. The step keeps other Regions from taking that for a revocation.
+            RegionalChange::DeleteGrant(key_id, grant_id) => {
+                Some((Removal::Grant(*key_id, *grant_id), Stamp::at(at).next_step()))
+            }
             _ => None,
         };
-        tombstone.into_iter().for_each(|it| self.state.absorb(&RegionalChange::PutRemoval(it, Stamp::at(at))));
+        if let Some((removal, stamp)) = tombstone {
+            self.state.absorb(&RegionalChange::PutRemoval(removal, stamp));
+        }
         self.state.absorb(change);
     }
 

@@ -1,13 +1,16 @@
 //! Commands about grants.
 
 use super::Step;
-use crate::regional::{GrantRecord, NewGrant, RegionalChange, RegionalOutcome, RegionalRefusal, RegionalState};
+use crate::regional::grants::has_same_parameters;
+use crate::regional::{
+    GrantRecord, NewGrant, RegionalChange, RegionalOutcome, RegionalRefusal, RegionalState, Removal,
+};
 use kms_types::{GrantId, KeyId, KmsOperation, Timestamp};
 use std::sync::Arc;
 
 impl RegionalState {
-    /// Creates a grant. A request with a name can be repeated: it finds the grant of the first request, even if the
-    /// limit is reached.
+    /// Creates a grant. A request with a name or a chosen ID can be repeated: it finds the grant of the first request,
+    /// even if the limit is reached.
     pub(super) fn create_grant(
         &self,
         at: Timestamp,
@@ -27,11 +30,22 @@ impl RegionalState {
             operations: body.operations.clone(),
             constraints: body.constraints.clone(),
         };
-        if let Some(existing) = self.grant_like(&grant) {
+
+        let with_same_id = self.grant(&body.key_id, &body.grant_id);
+        let repeated = if body.is_id_chosen {
+            with_same_id.filter(|existing| has_same_parameters(existing, &grant))
+        } else {
+            self.grant_like(&grant)
+        };
+        if let Some(existing) = repeated {
             return Ok((RegionalOutcome::GrantExists(existing.grant_id), Vec::new()));
         }
-        if self.grant(&body.key_id, &body.grant_id).is_some() {
+
+        if with_same_id.is_some() {
             return Err(RegionalRefusal::GrantIdTaken);
+        }
+        if body.is_id_chosen && self.removal(&Removal::Grant(body.key_id, body.grant_id)).is_some() {
+            return Err(RegionalRefusal::GrantEnded);
         }
         if self.grant_count_of(&body.key_id) >= body.grant_limit {
             return Err(RegionalRefusal::TooManyGrants);

@@ -26,6 +26,7 @@ pub(crate) fn new_grant(n: u16) -> NewGrant {
         operations: BTreeSet::from([GrantOperation::Decrypt]),
         constraints: GrantConstraints::default(),
         grant_limit: 50_000,
+        is_id_chosen: false,
     }
 }
 
@@ -66,6 +67,24 @@ fn a_grant_is_created_found_and_deleted() {
     region.does(revoke(1));
     assert!(region.state.grant(&key(1), &grant_id(1)).is_none());
     region.refuses(revoke(1), Refusal::GrantNotFound);
+}
+
+#[test]
+fn a_chosen_id_identifies_a_request_and_never_returns_after_its_revocation() {
+    let chosen = |n| NewGrant { is_id_chosen: true, ..named(n) };
+    let mut region = Region::with_keys(1);
+    region.does(grant(named(1)));
+    region.does(grant(chosen(2)));
+    assert_eq!(region.grant_ids(), [grant_id(1), grant_id(2)]);
+
+    region.finds(NewGrant { grant_limit: 0, ..chosen(2) }, 2);
+    region.refuses(grant(NewGrant { grantee: arn("other"), ..chosen(2) }), Refusal::GrantIdTaken);
+
+    region.does(revoke(2));
+    region.refuses(grant(chosen(2)), Refusal::GrantEnded);
+    let tombstone = Removal::Grant(key(1), grant_id(2));
+    assert!(region.state.removal(&tombstone).unwrap().is_of_request());
+    assert_eq!(grant(chosen(2)).needed_tombstones(), [tombstone]);
 }
 
 #[test]

@@ -23,8 +23,11 @@ pub(super) async fn all(handles: &Handles, request: pb::ReplayCallsRequest) -> R
     let file = known.file.load_full();
     let file: Vec<_> = file.all.iter().chain(file.by_certificate.values()).cloned().collect();
     let issuers = known.principals.token_issuers();
-    let callers = KnownCallers { file: &file, directory: &known.identities, issuers: &issuers };
     let reported = known.published.read(|_, control| control.fingerprints());
+    let mut same_file_in = trust::regions_with_same_file(handles, &reported);
+    same_file_in.push(handles.service.region().clone());
+    let callers =
+        KnownCallers { file: &file, same_file_in: &same_file_in, directory: &known.identities, issuers: &issuers };
 
     let mut calls = Vec::with_capacity(request.calls.len());
     for call in &request.calls {

@@ -2,17 +2,21 @@
 
 use crate::grpc::recording::Recording;
 use crate::node::audit::RegionAudit;
-use kms_audit::{ArchiveError, Day, Elements, Member, Moved};
+use kms_audit::{ArchiveError, CheckpointCopy, Day, Elements, Member, Moved, Pulse};
 use kms_proto::cluster::v1 as pb;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc::Sender;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 /// Messages that wait for the caller.
 pub(super) const MESSAGES_WAITING: usize = 16;
+/// Time between two checks whether the move makes progress.
+const PULSE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The move that an operator requests.
 pub(super) struct Move {
@@ -36,27 +40,45 @@ impl Move {
         Ok(Self { directory: asked.directory.clone(), before })
     }
 
-    /// Moves the days, and records the call before it sends the last message. Stops when the caller disconnects.
+    /// Moves the days, and records the call before it sends the last message. Stops when the caller disconnects, and
+    /// fails when the folder hangs.
     pub(super) async fn run(
         self,
         audit: Arc<RegionAudit>,
+        keys: Option<CheckpointCopy>,
         mut recording: Recording,
         messages: &Sender<Result<pb::ArchiveAuditProgress, Status>>,
         shutdown: CancellationToken,
     ) {
-        let progress = messages.clone();
+        // A thread that hangs must not keep the stream open.
+        let progress = messages.downgrade();
         let needs_upgrade = audit.keeps_open_day_before(self.before);
         let log = Arc::clone(&audit);
-        let moved = spawn_blocking(move || {
-            let continues = || !progress.is_closed() && !shutdown.is_cancelled();
+        let pulse = Arc::new(Pulse::default());
+        let beating = Arc::clone(&pulse);
+        let mut moving = spawn_blocking(move || {
+            let continues = || {
+                beating.beat();
+                progress.upgrade().is_some_and(|progress| !progress.is_closed()) && !shutdown.is_cancelled()
+            };
             let copied = |day: Day| {
                 let message = pb::ArchiveAuditProgress { copied_day: day.to_string(), ..Default::default() };
                 // A caller that reads slowly misses some days.
-                progress.try_send(Ok(message)).unwrap_or_default();
+                if let Some(progress) = progress.upgrade() {
+                    progress.try_send(Ok(message)).unwrap_or_default();
+                }
             };
-            log.archive(&self.directory, self.before, &continues, &copied)
+            log.archive(&self.directory, keys.as_ref(), self.before, &continues, &copied)
         });
-        let outcome = match moved.await {
+
+        let moved = loop {
+            match timeout(PULSE_INTERVAL, &mut moving).await {
+                Ok(moved) => break moved,
+                Err(_elapsed) if pulse.silence() >= Pulse::STALLED => break Ok(Err(ArchiveError::Stalled)),
+                Err(_elapsed) => {}
+            }
+        };
+        let outcome = match moved {
             Ok(Ok(moved)) => {
                 audit.await_space().await;
                 let archived = moved.as_ref().and_then(summary);
@@ -73,10 +95,9 @@ impl Move {
 }
 
 fn summary(moved: &Moved) -> Option<pb::ArchivedAudit> {
-    let signed = &moved.signed;
-    let (first, last) = (signed.note.days.first()?, signed.note.days.last()?);
+    let last = moved.signed.note.days.last()?;
     Some(pb::ArchivedAudit {
-        first_day: first.day.to_string(),
+        first_day: moved.first_day.to_string(),
         last_day: last.day.to_string(),
         first_sequence: moved.first,
         last_sequence: last.last.sequence,
@@ -91,10 +112,12 @@ fn elements(archived: &pb::ArchivedAudit) -> Elements<'static> {
 
 fn refused(error: &ArchiveError) -> Status {
     match error {
-        ArchiveError::Busy => Status::aborted(error.to_string()),
+        ArchiveError::Busy | ArchiveError::Stalled => Status::aborted(error.to_string()),
         ArchiveError::Stopped => Status::cancelled(error.to_string()),
         ArchiveError::LongPlace(_) => Status::invalid_argument(error.to_string()),
-        ArchiveError::SameFolder | ArchiveError::Occupied(_) => Status::failed_precondition(error.to_string()),
+        ArchiveError::SameFolder | ArchiveError::Occupied(_) | ArchiveError::Emptied(_) => {
+            Status::failed_precondition(error.to_string())
+        }
         ArchiveError::Signer(_) => Status::internal(error.to_string()),
         ArchiveError::Io { source, .. } => Status::failed_precondition(format!("{error}: {source}")),
     }

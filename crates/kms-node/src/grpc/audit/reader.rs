@@ -1,9 +1,10 @@
 //! One read of the audit log: from files to pages, off the async threads.
 
+use super::extent;
 use crate::node::audit::RegionAudit;
 use kms_audit::{
-    CallGroup, Cursor, Filter, Followed, Follower, Found, Head, LogFiles, Page, PageBounds, Search, pack_lines,
-    tail_while,
+    CallGroup, Cursor, Filter, Followed, Follower, Found, Head, LogFiles, Page, PageBounds, Search, Sequences, Tail,
+    pack_lines, tail_while,
 };
 use kms_proto::cluster::v1 as pb;
 use std::collections::BTreeSet;
@@ -111,28 +112,38 @@ impl Reader {
 
     /// Sends at most `limit` records, from a place on if one is given. With `tested`, as in [`Search::with_groups`], also
     /// sends groups.
-    pub(super) async fn search(self, after: Option<Cursor>, limit: usize, tested: Option<BTreeSet<String>>) {
-        let ended = self.send_found(after, limit, tested).await;
+    pub(super) async fn search(
+        self,
+        range: Option<Sequences>,
+        after: Option<Cursor>,
+        limit: usize,
+        tested: Option<BTreeSet<String>>,
+    ) {
+        let ended = self.send_found(range, after, limit, tested).await;
         self.close(ended).await;
     }
 
     /// Sends the last records and, if asked for, what comes afterwards.
-    pub(super) async fn tail(self, last: usize, following: Option<Following>) {
-        let ended = self.send_tail(last, following).await;
+    pub(super) async fn tail(self, range: Option<Sequences>, last: usize, following: Option<Following>) {
+        let ended = match following {
+            Some(following) => self.send_following(last, following).await,
+            None => self.send_last(range, last, false).await.map(drop),
+        };
         self.close(ended).await;
     }
 
     async fn send_found(
         &self,
+        range: Option<Sequences>,
         after: Option<Cursor>,
         limit: usize,
         tested: Option<BTreeSet<String>>,
     ) -> Result<(), End> {
         let deadline = Instant::now() + DEADLINE;
-        if after.is_none() {
+        if after.is_none() && range.is_none() {
             self.send_removed().await?;
         }
-        let mut search = self.open(after).await?;
+        let mut search = self.open(range, after).await?;
         if let Some(tested) = tested {
             search = search.with_groups(tested);
         }
@@ -144,9 +155,11 @@ impl Reader {
             (search, page) = read(search, bounds).await?;
             left = left.saturating_sub(page.found.len());
             let last = page.ended || !search.has_waiting_groups() && (left == 0 || Instant::now() >= deadline);
-            let next = search.cursor().filter(|_| last && !page.ended);
-            if last || !page.found.is_empty() || !page.groups.is_empty() {
-                self.send(page, next).await?;
+            let can_resume = !page.ended && !search.has_waiting_groups();
+            let next = search.cursor().filter(|_| can_resume && (last || range.is_some()));
+            if last || !page.found.is_empty() || !page.groups.is_empty() || page.hole.is_some() {
+                let ended = page.ended && range.is_some();
+                self.send_page(pb::AuditPage { ended, ..message(page, next) }).await?;
             }
             if last {
                 return Ok(());
@@ -170,13 +183,14 @@ impl Reader {
         Ok(())
     }
 
-    async fn send_tail(&self, last: usize, following: Option<Following>) -> Result<(), End> {
-        let Some(Following { known, has_positions, form }) = following else {
-            return self.send_last(last, false).await.map(drop);
-        };
+    async fn send_following(
+        &self,
+        last: usize,
+        Following { known, has_positions, form }: Following,
+    ) -> Result<(), End> {
         let known = match known {
             Some(known) => known,
-            None => vec![self.send_last(last, has_positions).await?],
+            None => vec![self.send_last(None, last, has_positions).await?],
         };
         let log = Arc::clone(&self.log);
         let filter = (form == Form::Filtered).then(|| self.filter.clone());
@@ -188,16 +202,24 @@ impl Reader {
     }
 
     /// Sends the last matching records. Returns the record up to which the log was searched.
-    async fn send_last(&self, last: usize, has_positions: bool) -> Result<Head, End> {
+    async fn send_last(&self, range: Option<Sequences>, last: usize, has_positions: bool) -> Result<Head, End> {
         // Before the log is read, so that no record in between is missed.
         let seen = self.log.status().head;
         let (log, filter) = (Arc::clone(&self.log), self.filter.clone());
         let deadline = Instant::now() + DEADLINE;
         let in_time = move || Instant::now() < deadline;
-        let found = off_thread(move || tail_while(&log.files()?, &filter, last, &in_time)).await?;
+        let Tail { found, holes } =
+            off_thread(move || tail_while(&log.files()?, &filter, range, last, &in_time)).await?;
         for page in found.chunks(PAGE_OF_TAIL) {
             let position = page.last().filter(|_| has_positions).map(|found| position(found.event.head));
             self.send_page(pb::AuditPage { records: texts(page), position, ..Default::default() }).await?;
+        }
+        if !holes.is_empty() {
+            self.send_page(pb::AuditPage {
+                holes: holes.into_iter().map(extent::hole).collect(),
+                ..Default::default()
+            })
+            .await?;
         }
         Ok(found.last().map_or(seen, |found| seen.max(found.event.head)))
     }
@@ -234,6 +256,7 @@ impl Reader {
         let mut page = pb::AuditPage::default();
         if form != Form::Filtered {
             page.upkeep_time_ms = self.log.upkeep_time().map(|time| time.millis());
+            page.allows_unique_names = self.log.allows_unique_names();
         }
 
         if form == Form::Packed && !lines.is_empty() {
@@ -244,22 +267,12 @@ impl Reader {
         Ok(page)
     }
 
-    async fn open(&self, after: Option<Cursor>) -> io::Result<Search> {
+    async fn open(&self, range: Option<Sequences>, after: Option<Cursor>) -> io::Result<Search> {
         let (log, filter) = (Arc::clone(&self.log), self.filter.clone());
-        off_thread(move || match after {
-            Some(after) => Search::resume(log.files()?, filter, after),
-            None => Ok(Search::new(log.files()?, filter)),
-        })
-        .await
-    }
-
-    async fn send(&self, page: Page, next: Option<Cursor>) -> Result<(), Gone> {
-        self.send_page(pb::AuditPage {
-            records: page.found.into_iter().map(|found| found.text).collect(),
-            next: next.map(|next| pb::AuditCursor { day: next.day.to_string(), offset: next.offset }),
-            groups: page.groups.into_iter().map(group).collect(),
-            emptied_context: page.emptied.into_iter().collect(),
-            ..Default::default()
+        off_thread(move || match (range, after) {
+            (Some(range), _) => Search::within(log.files()?, filter, range, after),
+            (None, Some(after)) => Search::resume(log.files()?, filter, after),
+            (None, None) => Ok(Search::new(log.files()?, filter)),
         })
         .await
     }
@@ -286,6 +299,17 @@ impl Reader {
 /// Records of a tail in one page: as many as fit below the limit of a message, were all of the greatest size.
 const PAGE_OF_TAIL: usize = 16;
 
+fn message(page: Page, next: Option<Cursor>) -> pb::AuditPage {
+    pb::AuditPage {
+        records: page.found.into_iter().map(|found| found.text).collect(),
+        next: next.map(|next| pb::AuditCursor { day: next.day.to_string(), offset: next.offset }),
+        groups: page.groups.into_iter().map(group).collect(),
+        emptied_context: page.emptied.into_iter().collect(),
+        holes: page.hole.into_iter().map(extent::hole).collect(),
+        ..Default::default()
+    }
+}
+
 fn texts(found: &[Found]) -> Vec<String> {
     found.iter().map(|found| found.text.clone()).collect()
 }
@@ -294,7 +318,7 @@ fn group(CallGroup { record, calls, first, last }: CallGroup) -> pb::AuditCallGr
     pb::AuditCallGroup { record, calls, first_ms: first.millis(), last_ms: last.millis() }
 }
 
-fn position(head: Head) -> pb::AuditPosition {
+pub(super) fn position(head: Head) -> pb::AuditPosition {
     pb::AuditPosition { sequence: head.sequence, hash: head.hash.to_string() }
 }
 

@@ -5,7 +5,7 @@ use super::other_cluster::{Withheld, check_history, record_step};
 use crate::grpc::{own_entry, status};
 use crate::node::backups::installation::{authorities, is_of_installation};
 use crate::node::handles::Handles;
-use crate::signatures::RegionKeys;
+use crate::signatures::region_keys;
 use crate::tls::Peer;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
 use kms_core::control::LossRecord;
@@ -254,7 +254,7 @@ fn check_signer(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<(
     let key = SigningKeyId::from_bytes(bytes(&request.signing_key_id, "signing_key_id")?);
     let signed = signed_bytes(&bytes(&request.digest, "digest")?);
     let signature = Signature { key, bytes: request.signature.clone() };
-    let is_known = RegionKeys::of(&handles.control.state()).verify(handles.service.region(), &signed, &signature);
+    let is_known = region_keys(&handles.control.state()).verify(handles.service.region(), &signed, &signature);
     match (is_known, request.new_cluster) {
         (false, false) => Err(Status::failed_precondition(
             "the control log does not have the key that signed this backup: either the whole cluster was lost and \

@@ -25,14 +25,26 @@ pub(super) fn list(
     let service = &handles.service;
     let found = service.find_published(&request.key_id).map_err(|error| from_kms(&error))?;
     let proposed = request.proposed.map(proposed_key).transpose()?;
-    let before = service.key_access(&found, None);
-    let after = service.key_access(&found, proposed);
+    let only = proposed.as_ref().and_then(|proposed| service.changed_grants(&found, proposed));
+    let is_compared = proposed.is_some();
+    let snapshot = |proposed| {
+        let key = service.key_access(&found, proposed, only.as_ref())?;
+        let key = if request.without_grants { key.without_grants() } else { key };
+        Ok(if is_compared { key.by_each_alias() } else { key })
+    };
+    let (before, after) = (snapshot(None), snapshot(proposed));
     let key = if request.before_proposal { &before } else { &after };
     let key = key.as_ref().map_err(from_kms)?;
 
     let mut page = pb::ListKeyAccessResponse::default();
     let now = handles.clock.now();
     let mut principals = callers.all(now);
+    if is_compared {
+        // A disabled principal has the changed access once it is enabled again.
+        for (arn, identity) in handles.identity.known.identities.disabled(handles.control.state().identities(), now) {
+            principals.entry(arn).or_default().push(identity);
+        }
+    }
     for name in before.iter().chain(&after).flat_map(KeyAccess::named_principals).collect::<BTreeSet<_>>() {
         if principals.contains_key(name) || name.ends_with(":root") {
             continue;

@@ -3,13 +3,13 @@
 use super::keys::{cursor, forbidden};
 use crate::grpc::cluster::summary;
 use crate::grpc::copies::texts;
-use crate::grpc::status::invalid;
+use crate::grpc::status::{from_kms, invalid};
 use crate::node::handles::Handles;
 use kms_core::regional::GrantPrincipal;
 use kms_proto::cluster::v1 as pb;
-use kms_service::KeyEntry;
 use kms_service::operations::grants::GrantListEntry;
-use kms_types::{GrantId, KeyId};
+use kms_service::{FoundGrant, KeyEntry};
+use kms_types::{GrantId, KeyId, Timestamp};
 use prost::Message as _;
 use tonic::Status;
 
@@ -23,7 +23,8 @@ pub(super) fn list(
     request: &pb::ListKeyPropertiesRequest,
 ) -> Result<pb::ListKeyPropertiesResponse, Status> {
     let service = &handles.service;
-    if service.may_lack_changes() {
+    let may_lack_changes = service.may_lack_changes();
+    if may_lack_changes && !request.even_if_outdated {
         return Err(Status::unavailable("it has not confirmed yet that its keys are up to date"));
     }
     let after_key = cursor(&request.after_key_id)?;
@@ -49,9 +50,12 @@ pub(super) fn list(
         {
             let key = if request.without_access {
                 without_access(handles, &entry)
+            } else if request.grant_ids_only {
+                with_grant_ids(handles, &entry, after_grant)
             } else {
                 of_key(handles, &entry, after_grant)
             };
+            let key = pb::KeyProperties { may_lack_changes, ..key };
             bytes += key.encoded_len();
             page.keys.push(key);
         }
@@ -65,10 +69,7 @@ pub(super) fn list(
 
 /// Returns the properties of a key with one page of its grants.
 pub(super) fn of_key(handles: &Handles, entry: &KeyEntry, after_grant: Option<GrantId>) -> pb::KeyProperties {
-    let mut key = without_access(handles, entry);
-    key.policy = handles.service.policy_of(entry);
-    key.has_default_policy = key.policy == kms_policy::default_key_policy(entry.arn().partition, &entry.record.account);
-
+    let mut key = with_policy(handles, entry);
     let mut bytes = 0;
     for grant in handles.service.grants_on(entry, after_grant, GRANTS_MAX + 1).into_iter().map(grant) {
         if key.grants.len() == GRANTS_MAX || bytes >= PAGE_BYTES {
@@ -78,6 +79,64 @@ pub(super) fn of_key(handles: &Handles, entry: &KeyEntry, after_grant: Option<Gr
         bytes += grant.encoded_len();
         key.grants.push(grant);
     }
+    key
+}
+
+/// Returns the grants and tombstones of the first IDs of a request that fit into one page.
+pub(super) fn find_grants(
+    handles: &Handles,
+    request: &pb::FindGrantsRequest,
+) -> Result<pb::FindGrantsResponse, Status> {
+    let key_id = KeyId::parse(&request.key_id).map_err(invalid)?;
+    let mut page = pb::FindGrantsResponse::default();
+    if let Some(since) = request.revoked_since_ms.map(Timestamp::from_millis) {
+        let revoked = handles.service.grants_revoked_since(&key_id, since).map_err(|error| from_kms(&error))?;
+        page.revoked_at_ms = revoked.listed.iter().map(|(grant_id, at)| (grant_id.to_string(), at.millis())).collect();
+        page.has_more_revocations = revoked.has_more;
+    }
+
+    let mut bytes = 0;
+    for text in request.grant_ids.iter().take(GRANTS_MAX) {
+        let grant_id = GrantId::parse(text).map_err(invalid)?;
+        match handles.service.find_grant(&key_id, &grant_id).map_err(|error| from_kms(&error))? {
+            FoundGrant::Present(entry) => {
+                page.created_at_ms.insert(text.clone(), entry.creation_date.millis());
+                let grant = grant(*entry);
+                bytes += grant.encoded_len();
+                page.grants.push(grant);
+            }
+            FoundGrant::Revoked => page.revoked_ids.push(text.clone()),
+            FoundGrant::Dropped => page.dropped_ids.push(text.clone()),
+            FoundGrant::Unknown => {}
+        }
+
+        page.answered += 1;
+        if bytes >= PAGE_BYTES {
+            break;
+        }
+    }
+    Ok(page)
+}
+
+/// Returns the properties of a key with one page of its grants' IDs.
+fn with_grant_ids(handles: &Handles, entry: &KeyEntry, after_grant: Option<GrantId>) -> pb::KeyProperties {
+    let mut key = with_policy(handles, entry);
+    handles.service.published().read(|regional, _| {
+        for grant in regional.grants_of(&entry.record.key_id, after_grant) {
+            if key.grant_ids.len() >= PAGE_BYTES {
+                key.has_more_grants = true;
+                break;
+            }
+            key.grant_ids.extend_from_slice(grant.grant_id.as_bytes());
+        }
+    });
+    key
+}
+
+fn with_policy(handles: &Handles, entry: &KeyEntry) -> pb::KeyProperties {
+    let mut key = without_access(handles, entry);
+    key.policy = handles.service.policy_of(entry);
+    key.has_default_policy = key.policy == kms_policy::default_key_policy(entry.arn().partition, &entry.record.account);
     key
 }
 
@@ -92,7 +151,7 @@ fn without_access(handles: &Handles, entry: &KeyEntry) -> pb::KeyProperties {
         forbidden: forbidden(record, control),
         created_at_ms: record.created_at.millis(),
         last_used_at_ms: entry.last_used_at().map(|used| used.millis()),
-        tracked_since_ms: handles.service.config().uses_tracked_since.millis(),
+        tracked_since_ms: handles.service.uses_known_since().millis(),
         read_at_ms: handles.clock.now().millis(),
         ..Default::default()
     })

@@ -8,26 +8,26 @@ mod own_log;
 
 use super::RegionAudit;
 use super::events::RecordedTo;
-use crate::checkpoint_copy::{CheckpointCopy, Journal};
 use crate::node::keys::reconciler::PendingKeys;
 use crate::node::membership::catch_up::CaughtUp;
 use crate::node::membership::registration::Registration;
 use crate::node::process::beat;
-use crate::signatures::RegionKeys;
+use crate::signatures::region_keys;
 use kms_audit::{
-    BreakReason, Checkpoint, Countersignature, DeclaredBreak, Head, LogName, RecordHash, Signature, SignedCheckpoint,
-    SigningKeyId,
+    BreakReason, Checkpoint, CheckpointCopy, Countersignature, DeclaredBreak, DiskVolume, Head, Journal, LogName,
+    RecordHash, Signature, SignedCheckpoint, SigningKeyId,
 };
 use kms_control::ControlNode;
 use kms_core::control::{
     AuditBreak, AuditBreakReason, AuditCheckpoint, AuditHead, AuditSignature, ControlBody, ControlOutcome,
-    ControlState, CountersignCheckpoint,
+    ControlState, CountersignCheckpoint, JOURNAL_MAX,
 };
 use kms_crypto::SigningPublicKey;
 use kms_service::{Clock, ControlLog as _, Service};
 use kms_types::{ClusterId, RegionName};
 use own_log::Agreed;
 pub(crate) use own_log::OwnLog;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -192,7 +192,7 @@ impl Checkpoints {
         let mut bodies = Vec::new();
         let own = self.parts.service.region();
         let state = self.parts.control.state();
-        let keys = RegionKeys::of(&state);
+        let keys = region_keys(&state);
         for line in state.regions().filter(|line| line.region != *own) {
             let log = self.log_of(&line.region);
             let kept: Vec<SignedCheckpoint> =
@@ -241,9 +241,9 @@ impl Checkpoints {
         if self.copied.as_ref() == Some(&wanted) {
             return;
         }
-        known.journal = Journal::of(&state, applied);
+        known.journal = journal(&state, applied);
         drop(state);
-        match known.write(&self.directory) {
+        match known.write(&DiskVolume::new(self.directory.clone())) {
             Ok(()) => self.copied = Some(wanted),
             Err(error) => tracing::warn!(%error, "the copy of checkpoints could not be written"),
         }
@@ -260,8 +260,16 @@ pub(crate) fn known_of_all_logs(control: &ControlNode, cluster_id: &ClusterId) -
     let applied = control.applied_index();
     let state = control.state();
     let mut known = without_journal(&state, cluster_id);
-    known.journal = Journal::of(&state, applied);
+    known.journal = journal(&state, applied);
     known
+}
+
+/// Returns the journal of a control state with all entries up to `applied`.
+fn journal(state: &ControlState, applied: u64) -> Journal {
+    let changes: BTreeSet<_> = state.journal().map(|entry| (entry.index, entry.region.clone())).collect();
+    let is_full = changes.len() >= JOURNAL_MAX;
+    let from = changes.first().filter(|_| is_full).map_or(0, |(index, _)| *index);
+    Journal { from, to: applied, changes }
 }
 
 /// Collects everything but the journal, which is long.

@@ -2,25 +2,73 @@
 
 use super::RegionAudit;
 use crate::config::OldPieces;
-use kms_audit::{ArchiveError, Destination, DiskVolume, Moved, ServiceEvent, separate_folder};
-use kms_files::files;
+use kms_audit::{
+    ArchiveError, ArchivePlace, Day, Destination, DiskVolume, Moved, Pulse, ServiceEvent, Tree, remember_mounts,
+};
+use kms_control::ControlNode;
 use kms_types::{Timestamp, with_causes};
-use std::path::Path;
+use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Time between two checks whether a piece has closed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Longest time between two rounds. Pieces also grow old without requests, and a failure may pass.
 const ROUND_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a mirror's failure outweighs reports without one, which may come from a second mirror.
+const MIRROR_PRECEDENCE: Duration = Duration::from_secs(10);
+/// Most characters of a mirror's failure that are shown.
+const MIRROR_CHARS_MAX: usize = 500;
+
+/// Why the node or its mirror does not remove old pieces.
+#[derive(Debug, Default)]
+pub(crate) struct Failures {
+    own: Mutex<Option<String>>,
+    /// With the time of the report.
+    of_mirror: Mutex<Option<(Instant, String)>>,
+}
+
+impl Failures {
+    pub(crate) fn own(&self) -> Option<String> {
+        self.own.lock().clone()
+    }
+
+    pub(crate) fn of_mirror(&self) -> Option<String> {
+        self.of_mirror.lock().as_ref().map(|(_, cause)| cause.clone())
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.own.lock().is_some() || self.of_mirror.lock().is_some()
+    }
+
+    /// Processes a mirror's report. `cause` is empty if its retention works.
+    pub(crate) fn report_mirror(&self, cause: &str) {
+        let mut of_mirror = self.of_mirror.lock();
+        if cause.is_empty() {
+            of_mirror.take_if(|(reported, _)| reported.elapsed() >= MIRROR_PRECEDENCE);
+        } else {
+            let shown = cause.chars().filter(|character| !character.is_control()).take(MIRROR_CHARS_MAX);
+            *of_mirror = Some((Instant::now(), shown.collect()));
+        }
+    }
+}
 
 /// Runs a round whenever a piece has closed, until shutdown.
-pub(crate) async fn run(audit: Arc<RegionAudit>, old_pieces: OldPieces, shutdown: CancellationToken) {
+pub(crate) async fn run(
+    audit: Arc<RegionAudit>,
+    control: ControlNode,
+    old_pieces: OldPieces,
+    shutdown: CancellationToken,
+) {
+    if let OldPieces::MoveTo(archive) = &old_pieces {
+        remember_mounts(archive);
+    }
+
     let mut last_round = None;
+    let mut last_day = None;
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         let Some(now) = audit.upkeep_time() else { continue };
         let open = audit.log.open_piece();
@@ -28,99 +76,110 @@ pub(crate) async fn run(audit: Arc<RegionAudit>, old_pieces: OldPieces, shutdown
             continue;
         }
         last_round = Some((open, Instant::now()));
+        let today = Day::of(audit.clock.now());
+        let is_new_day = last_day.replace(today).is_some_and(|last| last < today);
 
-        let round = spawn_blocking({
-            let audit = Arc::clone(&audit);
-            let old_pieces = old_pieces.clone();
-            let shutdown = shutdown.clone();
-            move || remove_all(&audit, &old_pieces, now, &|| !shutdown.is_cancelled())
-        });
-        // An archive that hangs must not delay the node's stop.
-        match shutdown.run_until_cancelled(round).await {
-            None | Some(Ok(Err(ArchiveError::Stopped))) => return,
-            // An operator's archiving is in progress.
-            Some(Ok(Err(ArchiveError::Busy))) => {}
-            Some(Ok(Ok(()))) => audit.is_retention_failing.store(false, Ordering::Relaxed),
-            Some(Ok(Err(error))) => report(&audit, &explained(&old_pieces, &error)).await,
-            Some(Err(panic)) => report(&audit, &panic.to_string()).await,
-        }
-    }
-}
-
-/// Removes every piece that is old now. Blocks.
-fn remove_all(
-    audit: &RegionAudit,
-    old_pieces: &OldPieces,
-    now: Timestamp,
-    continues: &dyn Fn() -> bool,
-) -> Result<(), ArchiveError> {
-    // Also without retention, because an operator's archiving must work on a full disk.
-    if let Err(error) = audit.log.keep_space_for_notes() {
-        tracing::debug!(error = with_causes(&error), "no space is kept for the next note of removed audit records");
-    }
-
-    loop {
-        let moved = match old_pieces {
-            OldPieces::Stay => None,
-            OldPieces::Expire => audit.log.remove_old(Destination::Expiry, now, continues)?,
-            OldPieces::MoveTo(archive) => move_some(audit, archive, now, continues)?,
+        let round = Round {
+            audit: Arc::clone(&audit),
+            control: control.clone(),
+            old_pieces: old_pieces.clone(),
+            pulse: Arc::default(),
+            shutdown: shutdown.clone(),
         };
-        let Some(Moved { signed, first }) = moved else { return Ok(()) };
+        // An archive that hangs must not delay the node's stop.
+        shutdown.run_until_cancelled(round.run(now, is_new_day.then_some(today))).await;
+    }
+}
 
-        let last = signed.note.days.last().map(|day| day.last.sequence);
-        if signed.note.has_expired() {
-            tracing::info!(first, last, "old audit records have expired");
-        } else {
-            tracing::info!(first, last, folder = signed.note.place, "old audit records are archived");
+/// One attempt to remove every piece that is old.
+#[derive(Clone)]
+struct Round {
+    audit: Arc<RegionAudit>,
+    control: ControlNode,
+    old_pieces: OldPieces,
+    pulse: Arc<Pulse>,
+    shutdown: CancellationToken,
+}
+
+impl Round {
+    /// Runs the round, and reports its failure. A slow archive delays it. One that hangs is a failure until it answers.
+    async fn run(self, now: Timestamp, new_day: Option<Day>) {
+        let failures = &self.audit.retention;
+        let round = self.clone();
+        let mut work = spawn_blocking(move || round.remove_all(now, new_day));
+
+        let mut was_stalled = false;
+        let outcome = loop {
+            if let Ok(outcome) = timeout(POLL_INTERVAL, &mut work).await {
+                break outcome;
+            }
+            let is_stalled = self.pulse.silence() >= Pulse::STALLED;
+            match (std::mem::replace(&mut was_stalled, is_stalled), is_stalled) {
+                (false, true) => self.report(&ArchiveError::Stalled).await,
+                (true, false) => *failures.own.lock() = None,
+                _ => {}
+            }
+        };
+
+        match outcome {
+            // An operator's archiving is in progress, or the node stops.
+            Ok(Err(ArchiveError::Busy | ArchiveError::Stopped)) => {}
+            Ok(Ok(())) => *failures.own.lock() = None,
+            Ok(Err(error)) => self.report(&error).await,
+            Err(panic) => self.report(&panic).await,
         }
     }
-}
 
-/// Moves some old pieces to the archive. If a former log of this Region has their names there, they get a folder of their
-/// own, and so do all later ones.
-fn move_some(
-    audit: &RegionAudit,
-    archive: &Path,
-    now: Timestamp,
-    continues: &dyn Fn() -> bool,
-) -> Result<Option<Moved>, ArchiveError> {
-    let move_to = |folder: &Path| {
-        let to = DiskVolume::new(folder.to_owned());
-        audit.log.remove_old(Destination::Archive { to: &to, place: &folder.display().to_string() }, now, continues)
-    };
-
-    let notes = kms_audit::archive_notes(&audit.volume(), &audit.name);
-    let notes = notes.map_err(ArchiveError::failed("read the notes of removed pieces"))?;
-    let latest = notes.iter().rfind(|signed| Path::new(&signed.note.place).starts_with(archive));
-    let folder = latest.map(|signed| signed.folder_in(archive)).filter(|folder| folder.is_dir());
-
-    match move_to(folder.as_deref().unwrap_or(archive)) {
-        Err(ArchiveError::Occupied(_)) => {
-            let folder = separate_folder(archive, &audit.name, now);
-            let created = files::create_private_directory(&folder).and_then(|()| files::sync_parent(&folder));
-            created.map_err(ArchiveError::failed("create a folder in the archive"))?;
-            move_to(&folder)
+    /// Blocks.
+    fn remove_all(&self, now: Timestamp, new_day: Option<Day>) -> Result<(), ArchiveError> {
+        let log = &self.audit.log;
+        // Also without retention, because an operator's archiving must work on a full disk.
+        if let Err(error) = log.keep_space_for_notes() {
+            tracing::debug!(error = with_causes(&error), "no space is kept for the next note of removed audit records");
         }
-        other => other,
-    }
-}
+        new_day.map(|today| log.close_misdated_piece(today)).transpose()?;
 
-fn explained(old_pieces: &OldPieces, error: &ArchiveError) -> String {
-    match old_pieces {
-        OldPieces::MoveTo(archive) => format!("audit.archive_to {}: {}", archive.display(), with_causes(error)),
-        OldPieces::Stay | OldPieces::Expire => with_causes(error),
-    }
-}
+        let continues = || {
+            self.pulse.beat();
+            !self.shutdown.is_cancelled()
+        };
+        loop {
+            let moved = match &self.old_pieces {
+                OldPieces::Stay => None,
+                OldPieces::Expire => log.remove_old(Destination::Expiry, now, &continues)?,
+                OldPieces::MoveTo(archive) => {
+                    remember_mounts(archive);
+                    let to: Arc<dyn Tree> = Arc::new(DiskVolume::new(archive.clone()));
+                    let keys = self.audit.archive_keys(&self.control.state());
+                    let place = ArchivePlace { to: &to, place: &archive.display().to_string(), keys: keys.as_ref() };
+                    log.remove_old(Destination::Archive(place), now, &continues)?
+                }
+            };
+            let Some(Moved { signed, first, .. }) = moved else { return Ok(()) };
 
-/// Logs a failure, and records the first one of a series.
-async fn report(audit: &RegionAudit, cause: &str) {
-    tracing::error!(cause, "old audit records are not removed, so the audit log keeps growing");
-    if audit.is_retention_failing.swap(true, Ordering::Relaxed) {
-        return;
+            let last = signed.note.days.last().map(|day| day.last.sequence);
+            if signed.note.has_expired() {
+                tracing::info!(first, last, "old audit records have expired");
+            } else {
+                tracing::info!(first, last, folder = signed.note.place, "old audit records are archived");
+            }
+        }
     }
 
-    let text = format!("Old audit records are not removed: {cause}");
-    if let Err(error) = audit.report(ServiceEvent::ReportFault { component: "AuditLog", text: &text }).await {
-        tracing::warn!(%error, "the failed removal of old audit records could not be recorded");
+    /// Logs a failure, and records the first one of a series.
+    async fn report(&self, error: &(dyn std::error::Error + Sync + 'static)) {
+        let cause = match &self.old_pieces {
+            OldPieces::MoveTo(archive) => format!("audit.archive_to {}: {}", archive.display(), with_causes(error)),
+            OldPieces::Stay | OldPieces::Expire => with_causes(error),
+        };
+        tracing::error!(cause, "old audit records are not removed, so the audit log keeps growing");
+
+        let text = format!("Old audit records are not removed: {cause}");
+        if self.audit.retention.own.lock().replace(cause).is_some() {
+            return;
+        }
+        if let Err(error) = self.audit.report(ServiceEvent::ReportFault { component: "AuditLog", text: &text }).await {
+            tracing::warn!(%error, "the failed removal of old audit records could not be recorded");
+        }
     }
 }

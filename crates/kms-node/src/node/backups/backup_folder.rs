@@ -22,11 +22,12 @@ mod survey;
 mod upgraded_copy;
 mod writers;
 
+use super::installation;
 use super::ledger::{Ledger, receipt_row};
 use super::positions::Reached;
 use crate::config::{BackupFolderConfig, NodeConfig};
 use kms_backup::{FolderFile, Generation};
-use kms_core::control::{ControlChange, FormatLevel, Positions};
+use kms_core::control::{ControlChange, FormatLevel, LossRecord, Positions};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::backup_folder::{Evidence, lacks_import};
 use kms_core::verdict;
@@ -35,7 +36,7 @@ use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
 use kms_proto::control_codec;
 use kms_service::PublishedState;
 use kms_store::StoreError;
-use kms_types::{KeyId, Timestamp};
+use kms_types::{KeyId, RegionName, Timestamp};
 use parking_lot::{Mutex, MutexGuard};
 use recorder::Recorder;
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,8 +88,8 @@ struct Health {
     /// Whether the last complete full backup and its file of changes have stamps. The Region cannot restore itself from
     /// files without them.
     has_stamps: bool,
-    /// Whether the Region was `incomplete` when it began the last complete full backup.
-    is_partial: bool,
+    /// The facts with which the Region began the last complete full backup.
+    written: Facts,
     generation: Option<Generation>,
     /// Why old files could not be removed.
     removal_fault: Option<String>,
@@ -104,6 +105,16 @@ struct Health {
     /// Whether the API stays closed, because the Region has yet to merge its folder or to find it away.
     delays_start: bool,
     last_merge: Option<FolderMerge>,
+}
+
+/// What only headers and full backups record. A change of these facts needs new files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Facts {
+    regions: BTreeSet<RegionName>,
+    losses: Option<LossRecord>,
+    is_partial: bool,
+    /// Represents the known batches that the store lacks.
+    missing_period: Option<(Timestamp, Timestamp)>,
 }
 
 /// What the last survey has found that the store lacks.
@@ -165,7 +176,7 @@ impl BackupFolder {
             since: Instant::now(),
             full_fault: None,
             has_stamps: false,
-            is_partial: false,
+            written: Facts::default(),
             generation: None,
             removal_fault: None,
             found: Found::default(),
@@ -195,16 +206,26 @@ impl BackupFolder {
         Ok(Some(Arc::new(folder)))
     }
 
+    fn facts(&self) -> Facts {
+        let published = &self.published;
+        Facts {
+            regions: published.read(|_, control| installation::regions(control)),
+            losses: published.read(|_, control| control.loss_record(published.region())),
+            is_partial: self.is_incomplete(),
+            missing_period: self.reached.missing_period(&self.recorded()),
+        }
+    }
+
     /// Returns the state for operators.
     pub(crate) fn status(&self) -> BackupFolderStatus {
         let health = self.health.borrow().clone();
         let waits = self.waits(&health);
         let needs_stamps = self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS);
-        let is_marked_truly = health.is_partial == self.is_incomplete();
+        let has_present_facts = health.written == self.facts();
         let (state, refusal) = match health.phase {
             Phase::Registering => ("opening", "the control log does not have this Region's keys yet".to_owned()),
             Phase::Opening | Phase::Merging => ("opening", String::new()),
-            Phase::Current if is_marked_truly && (health.has_stamps || !needs_stamps) => ("current", String::new()),
+            Phase::Current if has_present_facts && (health.has_stamps || !needs_stamps) => ("current", String::new()),
             Phase::CatchingUp | Phase::Current => ("catching up", String::new()),
             Phase::Failed(fault) => ("failed", fault),
         };

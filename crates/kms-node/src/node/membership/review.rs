@@ -4,6 +4,7 @@
 //! has a checkpoint of this Region's audit log that this store has not signed.
 
 use crate::node::backups::backup_folder::BackupFolder;
+use crate::node::keys::last_uses;
 use crate::node::keys::reconciler::{self, PendingKeys};
 use crate::node::process::beat;
 use kms_control::{ControlNode, Doubt, Hold};
@@ -122,6 +123,7 @@ impl Review {
         if is_copy {
             parts.note_lack().await?;
         }
+        self.publish_lost_uses(is_copy).await?;
         let corrections = parts.service.correct_store(&baseline, is_copy).await?;
         let held = self.published.read(|regional, _| regional.held_dates(None).count());
         if held > 0 {
@@ -145,6 +147,13 @@ impl Review {
         batch.remove(UNREVIEWED_SINCE);
         batch.remove(UNREVIEWED_UNSTAMPED);
         Ok(spawn_blocking(move || store.write_durably(Keyspace::Node, batch)).await??)
+    }
+
+    async fn publish_lost_uses(&self, is_copy: bool) -> anyhow::Result<()> {
+        let store = Arc::clone(&self.store);
+        let published = Arc::clone(&self.published);
+        let found_copy_at = is_copy.then(|| self.clock.now());
+        spawn_blocking(move || last_uses::publish_loss(&*store, &published, found_copy_at)).await?
     }
 
     /// Completes the review as soon as a majority answers, and begins another one at later evidence. Never returns.

@@ -3078,7 +3078,7 @@ pub struct AuditFilter {
     /// Key ID.
     #[prost(string, tag = "1")]
     pub key_id: ::prost::alloc::string::String,
-    /// ARN, user name, unique ID or access key ID.
+    /// ARN, name, unique ID or access key ID. Since version 1.0 also a short form, such as role/Shop.
     #[prost(string, tag = "2")]
     pub principal: ::prost::alloc::string::String,
     /// The record's eventName, case-insensitive.
@@ -3114,6 +3114,102 @@ pub struct SearchAuditRequest {
     /// version 0.5 ignore it.
     #[prost(message, optional, tag = "4")]
     pub grouping: ::core::option::Option<AuditGrouping>,
+    /// Only these records. The search then continues after damage, returns no altered record, and names the holes. Every page
+    /// after which it can be continued has `next`, and the last one has `ended`. Regions before version 1.0 ignore it.
+    #[prost(message, optional, tag = "5")]
+    pub range: ::core::option::Option<AuditRange>,
+}
+/// Records by their sequence numbers, including both ends.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditRange {
+    #[prost(uint64, tag = "1")]
+    pub first: u64,
+    #[prost(uint64, tag = "2")]
+    pub last: u64,
+}
+/// Records of the asked range that the Region cannot read.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditHole {
+    #[prost(message, optional, tag = "1")]
+    pub records: ::core::option::Option<AuditRange>,
+    /// The times of the records next to them, in milliseconds since the Unix epoch.
+    #[prost(uint64, optional, tag = "2")]
+    pub after_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "3")]
+    pub before_ms: ::core::option::Option<u64>,
+    /// Whether a file is damaged. Otherwise their piece was removed during the search.
+    #[prost(bool, tag = "4")]
+    pub is_damage: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeAuditLogRequest {
+    /// Leaves out most of the days before this time, in milliseconds since the Unix epoch.
+    #[prost(uint64, optional, tag = "1")]
+    pub from_ms: ::core::option::Option<u64>,
+    /// Asks only for the hash of the record with this sequence number.
+    #[prost(uint64, optional, tag = "2")]
+    pub hash_of: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeAuditLogResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub runs: ::prost::alloc::vec::Vec<describe_audit_log_response::Run>,
+    /// At most the latest 5,000.
+    #[prost(message, repeated, tag = "2")]
+    pub removed: ::prost::alloc::vec::Vec<describe_audit_log_response::Removed>,
+    #[prost(message, repeated, tag = "3")]
+    pub losses: ::prost::alloc::vec::Vec<describe_audit_log_response::Loss>,
+    /// Whether a piece begins or ends with something that is no record.
+    #[prost(bool, tag = "4")]
+    pub has_damage: bool,
+    /// If asked for: the hash in hex, or empty if the record is missing or damaged.
+    #[prost(string, tag = "5")]
+    pub hash: ::prost::alloc::string::String,
+    /// The last durable record, and the day of its file.
+    #[prost(message, optional, tag = "6")]
+    pub stored: ::core::option::Option<AuditPosition>,
+    #[prost(string, tag = "7")]
+    pub stored_day: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `DescribeAuditLogResponse`.
+pub mod describe_audit_log_response {
+    /// Consecutive records that the log has.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Run {
+        #[prost(message, optional, tag = "1")]
+        pub before: ::core::option::Option<super::AuditPosition>,
+        #[prost(message, optional, tag = "2")]
+        pub last: ::core::option::Option<super::AuditPosition>,
+        #[prost(uint64, tag = "3")]
+        pub first_time_ms: u64,
+        #[prost(uint64, tag = "4")]
+        pub last_time_ms: u64,
+    }
+    /// Records of one day that were archived or have expired.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Removed {
+        #[prost(message, optional, tag = "1")]
+        pub before: ::core::option::Option<super::AuditPosition>,
+        #[prost(message, optional, tag = "2")]
+        pub last: ::core::option::Option<super::AuditPosition>,
+        #[prost(string, tag = "3")]
+        pub day: ::prost::alloc::string::String,
+        /// When they were removed.
+        #[prost(uint64, tag = "4")]
+        pub time_ms: u64,
+        /// Empty if they have expired.
+        #[prost(string, tag = "5")]
+        pub archive: ::prost::alloc::string::String,
+    }
+    /// A declared break.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Loss {
+        #[prost(uint64, tag = "1")]
+        pub time_ms: u64,
+        /// The last known record of the former log.
+        #[prost(uint64, tag = "2")]
+        pub sequence: u64,
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditGrouping {
@@ -3157,6 +3253,9 @@ pub struct TailAuditRequest {
     /// With `mirror`: send `packed_records` instead of `records`. Regions before version 0.5 ignore it.
     #[prost(bool, tag = "78")]
     pub packs: bool,
+    /// Without `follow`: only these records, as in a search.
+    #[prost(message, optional, tag = "4")]
+    pub range: ::core::option::Option<AuditRange>,
 }
 /// Where a follower continues.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3186,6 +3285,9 @@ pub struct ReportMirrorRequest {
     /// The mirror's volume. Mirrors before version 0.5 do not report it.
     #[prost(message, optional, tag = "78")]
     pub volume: ::core::option::Option<VolumeSpace>,
+    /// Why the mirror does not remove its old records; empty if it does, or has no retention.
+    #[prost(string, tag = "3")]
+    pub retention_failure: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportMirrorResponse {
@@ -3221,6 +3323,15 @@ pub struct AuditPage {
     /// record that is left, in milliseconds since the Unix epoch.
     #[prost(uint64, optional, tag = "7")]
     pub removed_before_ms: ::core::option::Option<u64>,
+    /// Only within a range: what could not be read after this page's records. A tail sends all of them last.
+    #[prost(message, repeated, tag = "8")]
+    pub holes: ::prost::alloc::vec::Vec<AuditHole>,
+    /// Only within a range: whether this is the last page of the range.
+    #[prost(bool, tag = "9")]
+    pub ended: bool,
+    /// For a mirror: whether format level 11 is in force. From then on its folders get names that no other chain can get.
+    #[prost(bool, tag = "10")]
+    pub allows_unique_names: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignMirrorNoteRequest {
@@ -3276,7 +3387,7 @@ pub struct ArchiveAuditRequest {
     /// Absolute path of a directory that exists on the Region's machine.
     #[prost(string, tag = "1")]
     pub directory: ::prost::alloc::string::String,
-    /// Records of the days before this one are moved, as 2026-11-28. With tomorrow, all records so far are.
+    /// Records of the days before this one are moved, as 2026-11-28. With a later day than today, all records so far are.
     #[prost(string, tag = "2")]
     pub before_day: ::prost::alloc::string::String,
 }
@@ -3333,6 +3444,12 @@ pub mod audit_client {
         ) -> rpc::Reply<'_, tonic::Streaming<super::AuditPage>> {
             self.0.server_streaming("/meridian.cluster.v1.Audit/TailAudit", request)
         }
+        pub fn describe_audit_log(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeAuditLogRequest>,
+        ) -> rpc::Reply<'_, super::DescribeAuditLogResponse> {
+            self.0.unary("/meridian.cluster.v1.Audit/DescribeAuditLog", request)
+        }
         pub fn report_mirror(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportMirrorRequest>,
@@ -3383,6 +3500,10 @@ pub mod audit_server {
             &self,
             request: tonic::Request<super::TailAuditRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<rpc::Messages<super::AuditPage>>>> + Send;
+        fn describe_audit_log(
+            &self,
+            request: tonic::Request<super::DescribeAuditLogRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::DescribeAuditLogResponse>>> + Send;
         fn report_mirror(
             &self,
             request: tonic::Request<super::ReportMirrorRequest>,
@@ -3417,6 +3538,9 @@ pub mod audit_server {
                 }
                 "/meridian.cluster.v1.Audit/TailAudit" => {
                     call.server_streaming(it, |it, request| Box::pin(it.tail_audit(request)))
+                }
+                "/meridian.cluster.v1.Audit/DescribeAuditLog" => {
+                    call.unary(it, |it, request| Box::pin(it.describe_audit_log(request)))
                 }
                 "/meridian.cluster.v1.Audit/ReportMirror" => {
                     call.unary(it, |it, request| Box::pin(it.report_mirror(request)))
@@ -4934,6 +5058,12 @@ pub struct ListKeyPropertiesRequest {
     /// Leave out policies and grants.
     #[prost(bool, tag = "5")]
     pub without_access: bool,
+    /// Return `grant_ids` in place of `grants`. A node of version 0.5 or earlier ignores this.
+    #[prost(bool, tag = "6")]
+    pub grant_ids_only: bool,
+    /// Answer even if the store may be an older copy.
+    #[prost(bool, tag = "7")]
+    pub even_if_outdated: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListKeyPropertiesResponse {
@@ -4981,6 +5111,12 @@ pub struct KeyProperties {
     /// The Region's clock.
     #[prost(uint64, tag = "14")]
     pub read_at_ms: u64,
+    /// With `grant_ids_only`: the IDs of the grants in ascending order, 32 bytes each.
+    #[prost(bytes = "vec", tag = "20")]
+    pub grant_ids: ::prost::alloc::vec::Vec<u8>,
+    /// With `even_if_outdated`: the store may be an older copy.
+    #[prost(bool, tag = "21")]
+    pub may_lack_changes: bool,
 }
 /// A grant with all its terms. The members are those of CreateGrant; an absent one is empty.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5008,6 +5144,41 @@ pub struct KeyGrant {
     #[prost(string, tag = "10")]
     pub source_arn: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindGrantsRequest {
+    /// The Region need not have the key.
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub grant_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also list the grants of the key that callers have revoked or retired since this time.
+    #[prost(uint64, optional, tag = "3")]
+    pub revoked_since_ms: ::core::option::Option<u64>,
+}
+/// An ID that was answered and is in no list is unknown to the Region.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindGrantsResponse {
+    /// The answer covers this many IDs from the start of the request. The caller asks again for the others.
+    #[prost(uint32, tag = "1")]
+    pub answered: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub grants: ::prost::alloc::vec::Vec<KeyGrant>,
+    /// The grants that a caller has revoked or retired in this Region.
+    #[prost(string, repeated, tag = "3")]
+    pub revoked_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The grants that have ended here for another reason, such as the deletion of their replica. They cannot return either.
+    #[prost(string, repeated, tag = "4")]
+    pub dropped_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When this Region has created each of `grants`, by ID.
+    #[prost(btree_map = "string, uint64", tag = "5")]
+    pub created_at_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// The revocations that `revoked_since_ms` asks for, by ID.
+    #[prost(btree_map = "string, uint64", tag = "6")]
+    pub revoked_at_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// Whether the key has too many revocations to list them all.
+    #[prost(bool, tag = "7")]
+    pub has_more_revocations: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListKeyAccessRequest {
     #[prost(string, tag = "1")]
@@ -5015,12 +5186,17 @@ pub struct ListKeyAccessRequest {
     /// Absent for the first page.
     #[prost(message, optional, tag = "2")]
     pub from: ::core::option::Option<KeyAccessCursor>,
-    /// Answer as if the key had been changed like this, or replicated to this Region. Nothing is changed.
+    /// Answer as if the key had been changed like this, or replicated to this Region. Nothing is changed. If the proposal changes
+    /// only grants, the answer has only their grantees, and only the grants that can give them the same permissions.
+    /// Disabled users and roles are evaluated too.
     #[prost(message, optional, tag = "3")]
     pub proposed: ::core::option::Option<ProposedKey>,
     /// Answer for the present key, but also for the sessions that `proposed` names, so that both answers can be compared.
     #[prost(bool, tag = "4")]
     pub before_proposal: bool,
+    /// Leave out what grants allow, which is faster for a key with many.
+    #[prost(bool, tag = "5")]
+    pub without_grants: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyAccessCursor {
@@ -5123,6 +5299,12 @@ pub mod inspection_client {
         ) -> rpc::Reply<'_, super::ListKeyAccessResponse> {
             self.0.unary("/meridian.cluster.v1.Inspection/ListKeyAccess", request)
         }
+        pub fn find_grants(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindGrantsRequest>,
+        ) -> rpc::Reply<'_, super::FindGrantsResponse> {
+            self.0.unary("/meridian.cluster.v1.Inspection/FindGrants", request)
+        }
     }
 }
 pub mod inspection_server {
@@ -5153,6 +5335,10 @@ pub mod inspection_server {
             &self,
             request: tonic::Request<super::ListKeyAccessRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListKeyAccessResponse>>> + Send;
+        fn find_grants(
+            &self,
+            request: tonic::Request<super::FindGrantsRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::FindGrantsResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Inspection>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -5173,6 +5359,9 @@ pub mod inspection_server {
                 }
                 "/meridian.cluster.v1.Inspection/ListKeyAccess" => {
                     call.unary(it, |it, request| Box::pin(it.list_key_access(request)))
+                }
+                "/meridian.cluster.v1.Inspection/FindGrants" => {
+                    call.unary(it, |it, request| Box::pin(it.find_grants(request)))
                 }
 
                 _ => rpc::unknown_method(),

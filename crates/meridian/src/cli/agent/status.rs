@@ -2,7 +2,7 @@
 
 use crate::cli::health;
 use crate::exit::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Fit, Format};
 use clap::Args;
 use kms_agent::{STATUS_PATH, Status, UseStatus};
 use kms_client::text::{counted, grouped};
@@ -43,8 +43,7 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<()> {
     if args.output == Format::Json {
         output::json(&status)?;
     } else if !status.uses.is_empty() {
-        let header = ["CALLER", "KEY", "OPERATION", "CALLS", "FAILS OVER TO"];
-        output::line(output::table_with_notes(&header, status.uses.iter().map(row)));
+        output::line(table(&status.uses));
     }
 
     let staying = status.uses.iter().filter(|usage| usage.regions.is_empty()).count();
@@ -57,6 +56,13 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<()> {
     Err(Failure::failed(problem).into())
 }
 
+fn table(uses: &[UseStatus]) -> String {
+    let header = ["CALLER", "KEY", "OPERATION", "CALLS", "FAILS OVER TO"];
+    // These widths always fit, so the table never loses its last column.
+    let fit = Fit { optional: &["CALLS"], least: &[("CALLER", 16), ("OPERATION", 16), ("FAILS OVER TO", 26)] };
+    fit.table_with_notes(&header, uses.iter().map(row))
+}
+
 fn row(usage: &UseStatus) -> (Vec<String>, Vec<String>) {
     let regions = match &usage.cause {
         Some(_) => "none".to_owned(),
@@ -67,4 +73,27 @@ fn row(usage: &UseStatus) -> (Vec<String>, Vec<String>) {
     let cells = vec![usage.caller.clone(), usage.key.clone(), usage.operation.clone(), grouped(usage.calls), regions];
     let sampled = usage.is_sampled.then(|| "Only some of its encryption contexts are checked.".to_owned());
     (cells, usage.cause.iter().cloned().chain(repair).chain(sampled).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wide_row_keeps_its_key_and_its_regions() {
+        let usage = UseStatus {
+            caller: "role/a-role-with-a-name-of-unusual-length".to_owned(),
+            key: "mrk-1234abcd12ab34cd56ef1234567890ab".to_owned(),
+            operation: "GenerateDataKeyPairWithoutPlaintext".to_owned(),
+            home: "us-east-1".to_owned(),
+            calls: 1_000_000,
+            is_sampled: false,
+            regions: vec!["eu-west-1".to_owned(), "ap-southeast-1".to_owned()],
+            cause: None,
+            repair: None,
+        };
+
+        let text = table(std::slice::from_ref(&usage));
+        assert!(text.contains(&usage.key) && text.ends_with("eu-west-1,ap-southeast-1"), "{text}");
+    }
 }

@@ -4,11 +4,15 @@ use crate::cli::runtime;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
+use futures::future::join_all;
 use kms_client::{Client, ClientError};
 use kms_proto::cluster::v1::{ArchiveAuditRequest, ArchivedAudit};
 use kms_types::RegionName;
 use serde_json::json;
 use std::path::{Path, PathBuf};
+
+/// The day before which every record is, whatever the clocks have said.
+const END_OF_TIME: &str = "9999-01-01";
 
 /// The options of `audit archive`.
 #[derive(Debug, Args)]
@@ -20,7 +24,7 @@ pub(super) struct ArchiveArgs {
     /// records are moved as well.
     #[arg(long, value_name = "DAYS", default_value_t = 90)]
     keep_days: u16,
-    /// Only this Region. Default: all Regions, one after the other.
+    /// Only this Region. Default: all Regions.
     #[arg(long)]
     region: Option<String>,
     /// Refused: running Regions archive their own logs. Use --cluster or --port.
@@ -35,27 +39,37 @@ impl ArchiveArgs {
     }
 }
 
-/// Asks Regions to move their old records, and prints what they moved.
+/// Asks Regions to move their old records, and prints what they moved. A Region that fails or hangs does not delay
+/// the others.
 pub(super) fn run(client: &Client, args: &ArchiveArgs, format: Format) -> anyhow::Result<()> {
     // The node can have a different current directory, so it needs an absolute path.
     let directory = std::path::absolute(&args.to)?;
     let today = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).date();
     let before = match args.keep_days {
-        0 => today.tomorrow()?,
-        days => today.checked_sub(jiff::Span::new().days(days))?,
+        0 => END_OF_TIME.to_owned(),
+        days => today.checked_sub(jiff::Span::new().days(days))?.to_string(),
     };
     let regions = match &args.region {
         Some(region) => vec![client.known(region)?],
         None => client.regions().cloned().collect(),
     };
-    runtime()?.block_on(async {
-        let mut moved = Vec::new();
-        for region in regions {
-            let archived = archive(client, &region, &directory, before.to_string()).await?;
-            moved.push((region, archived));
+
+    let moves = regions.iter().map(|region| archive(client, region, &directory, before.clone()));
+    let mut moved = Vec::new();
+    let mut failures = Vec::new();
+    for (region, outcome) in regions.iter().zip(runtime()?.block_on(join_all(moves))) {
+        match outcome {
+            Ok(archived) => moved.push((region.clone(), archived)),
+            Err(error) => failures.push(error),
         }
-        print(&moved, &directory, format)
-    })
+    }
+
+    if !moved.is_empty() {
+        print(&moved, &directory, format)?;
+    }
+    let last = failures.pop();
+    failures.iter().for_each(|error| output::note(format_args!("meridian: {error}")));
+    last.map_or(Ok(()), Err)
 }
 
 async fn archive(
@@ -68,7 +82,7 @@ async fn archive(
     let mut audit = client.audit(region)?;
     let request = ArchiveAuditRequest { directory, before_day };
     let mut messages = client.ask(region, audit.archive_audit(request)).await?;
-    // No deadline: a long day takes minutes, and keep-alive detects a Region that fails.
+    // No deadline: a long day takes minutes. The Region reports a folder that hangs, and keep-alive a Region that fails.
     while let Some(message) = messages.message().await.map_err(|status| ClientError::from_status(region, &status))? {
         if message.needs_upgrade {
             output::note(format_args!("{region}: its newest day stays until you run `meridian upgrade finish`"));

@@ -1,17 +1,16 @@
-//! `meridian audit tail` and `search`: prints records unchanged, or their main members in a table.
+//! The options that select records, and their printed forms: unchanged, or their main members in a table.
 
-use super::cloudtrail::RecordsFile;
-use super::mirrored::Mirrored;
-use super::places::Source;
 use super::reconcile::key_of;
+use crate::cli::names;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format, Layout};
 use clap::Args;
-use kms_audit::{ArchiveNote, ArchivedDay, Day, Event, Excerpt, Filter, Found, Search, WantedOutcome, tail as last_of};
+use kms_audit::{Event, Filter, Found, WantedOutcome};
 use kms_client::text::time;
-use kms_proto::cluster::v1::AuditFilter;
-use kms_types::{RegionName, Timestamp};
+use kms_types::Timestamp;
+use serde::{Serialize, Serializer};
 use serde_json::Value;
+use std::cell::RefCell;
 
 const HEADER: [&str; 7] = ["TIME", "REGION", "SEQUENCE", "EVENT", "PRINCIPAL", "ERROR", "RESOURCE"];
 /// With the longest usual name of a Region, these widths fill a line.
@@ -29,11 +28,11 @@ pub(super) struct FilterArgs {
     /// Only records about this key (key ID, ARN or alias). An alias means the key that it points to now.
     #[arg(long)]
     pub(super) key: Option<String>,
-    /// Only requests of this caller: an ARN, a user or role name, a unique ID or an access key ID.
-    #[arg(long)]
+    /// Only requests of this caller: a name such as orders or role/Shop, an ARN, a unique ID or an access key ID.
+    #[arg(long, value_parser = names::caller)]
     principal: Option<String>,
-    /// Only this operation or event, such as Decrypt or RotateKey.
-    #[arg(long)]
+    /// Only this operation or event, such as Decrypt, kms:Decrypt or RotateKey.
+    #[arg(long, value_parser = names::operation)]
     operation: Option<String>,
     /// Only records at or after this time (RFC 3339, such as 2026-11-28T17:00:00Z).
     #[arg(long, value_name = "TIME")]
@@ -71,126 +70,23 @@ impl FilterArgs {
     pub(super) fn region(&self) -> Option<&str> {
         self.region.as_deref()
     }
+}
 
-    /// Converts the options for a request to a Region.
-    pub(super) fn asked(&self) -> anyhow::Result<AuditFilter> {
-        let filter = self.filter()?;
-        Ok(AuditFilter {
-            key_id: filter.key.map(|key| key.to_string()).unwrap_or_default(),
-            principal: filter.principal.unwrap_or_default(),
-            operation: filter.operation.unwrap_or_default(),
-            from_ms: filter.from.map(Timestamp::millis),
-            to_ms: filter.to.map(Timestamp::millis),
-            outcome: self.outcome.clone().unwrap_or_default(),
-            request_id: filter.request_id.unwrap_or_default(),
-            only_failovers: filter.only_failovers,
-        })
-    }
+/// Records that are read while they are printed as a JSON array, because there may be millions.
+pub(super) struct Streamed<I>(pub(super) RefCell<I>);
 
-    pub(super) fn admits(&self, region: &RegionName) -> bool {
-        self.region.as_deref().is_none_or(|wanted| wanted == region.as_str())
+impl<I: Iterator<Item = Found>> Serialize for Streamed<I> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.borrow_mut().by_ref().map(|found| as_json(&found)))
     }
 }
 
-pub(super) fn tail(source: &Source, count: usize, args: &FilterArgs, format: Format) -> anyhow::Result<()> {
-    let filter = args.filter()?;
-    let mut found = Vec::new();
-    for log in source.logs()?.logs.iter().filter(|log| args.admits(log.files.log().region())) {
-        found.extend(last_of(&log.files, &filter, count)?);
-    }
-    print(found, format)
-}
-
-pub(super) fn search(
-    logs: &[Excerpt],
-    mirrored: &Mirrored,
-    limit: usize,
-    args: &FilterArgs,
-    format: Format,
-) -> anyhow::Result<()> {
-    let mut found = Vec::new();
-    each(logs, mirrored, limit, args, |record| {
-        found.push(record);
-        Ok(())
-    })?;
-    print(found, format)
-}
-
-/// Prints records in the form of CloudTrail's files.
-pub(super) fn export(logs: &[Excerpt], mirrored: &Mirrored, limit: usize, args: &FilterArgs) -> anyhow::Result<()> {
-    let mut file = RecordsFile::on_stdout()?;
-    each(logs, mirrored, limit, args, |record| file.add(&record.text))?;
-    Ok(file.end()?)
-}
-
-/// Passes the matching records to `take`, Region by Region, oldest first: those of the mirror, and then those that it lacks.
-fn each(
-    logs: &[Excerpt],
-    mirrored: &Mirrored,
-    limit: usize,
-    args: &FilterArgs,
-    mut take: impl FnMut(Found) -> Result<(), Failure>,
-) -> anyhow::Result<()> {
-    let filter = args.filter()?;
-    for log in logs.iter().filter(|log| args.admits(log.files.log().region())) {
-        let region = log.files.log().region();
-        let mut seen = mirrored.search(region, &filter, limit, &mut take)?;
-        note_unsearched(log, &filter);
-        let mut records = Search::new(log.files.clone(), filter.clone());
-        while let Some(record) = (!seen.exceeds(limit)).then(|| records.next()).flatten().transpose()? {
-            if seen.admits(region, &record, limit)? {
-                take(record)?;
-            }
-        }
-        if let lines @ 1.. = records.unreadable() {
-            output::note(format_args!("{region}: {lines} lines are no records; `meridian audit verify` names them"));
-        }
-    }
-    let regions: Vec<RegionName> = logs.iter().map(|log| log.files.log().region().clone()).collect();
-    for region in mirrored.regions_except(&regions).iter().filter(|region| args.admits(region)) {
-        mirrored.search(region, &filter, limit, &mut take)?;
-    }
-    Ok(())
-}
-
-/// Says that a search lacks the records before a time.
-pub(super) fn note_removed(log: &str, before_ms: u64) {
-    output::note(format_args!(
-        "{log}: records before {} were archived or have expired, and are not searched. --data-dir reads an archive",
-        time(before_ms)
-    ));
-}
-
-/// Says if records of the searched period were archived or have expired.
-fn note_unsearched(log: &Excerpt, filter: &Filter) {
-    let Some((note, ArchivedDay { day, .. })) = log.last_unread() else { return };
-    if filter.from.is_some_and(|from| *day < Day::of(from)) {
-        return;
-    }
-
-    let ArchiveNote { log, place, .. } = note;
-    let region = log.region();
-    if note.has_expired() {
-        output::note(format_args!("{region}: records of the days up to {day} have expired"));
-    } else {
-        output::note(format_args!(
-            "{region}: days up to {day} were moved to {place} and are not searched; name their folder with --archive"
-        ));
-    }
-}
-
-pub(super) fn print(mut found: Vec<Found>, format: Format) -> anyhow::Result<()> {
-    found.sort_by(|a, b| (a.event.time, &a.event.region).cmp(&(b.event.time, &b.event.region)));
+pub(super) fn print(found: impl Iterator<Item = Found>, format: Format) -> anyhow::Result<()> {
     match format {
-        Format::Json => output::json(&found.iter().map(as_json).collect::<Vec<_>>())?,
-        Format::Table => output::line(table(&found)),
+        Format::Json => output::streamed_json(&Streamed(RefCell::new(found)))?,
+        Format::Table => output::line(FIT.table(&HEADER, found.map(|found| row(&found.event)))),
     }
     Ok(())
-}
-
-/// Formats the main members of records.
-fn table(found: &[Found]) -> String {
-    FIT.table(&HEADER, found.iter().map(|found| row(&found.event)))
 }
 
 /// Returns the layout for records that are printed as they are read.
@@ -219,7 +115,7 @@ fn without_account(text: &str) -> &str {
 }
 
 /// Returns a record as it is in its file.
-pub(super) fn as_json(found: &Found) -> Value {
+fn as_json(found: &Found) -> Value {
     serde_json::from_str(&found.text).unwrap_or_else(|_| Value::String(found.text.clone()))
 }
 

@@ -1,12 +1,12 @@
 //! `meridian audit tail --follow`.
 
-use super::follow::{Extent, Followers, Sink, position_of, resume_after};
 use super::records::{self, FilterArgs};
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::runtime;
 use crate::output::{self, Format};
 use kms_audit::{Event, Head};
 use kms_client::Client;
+use kms_client::audit::{Followed, Sink, asked, position_of, resume_after};
 use kms_proto::cluster::v1::{AuditFilter, AuditPage, TailAuditRequest};
 use kms_types::RegionName;
 use tokio::task::block_in_place;
@@ -33,11 +33,11 @@ struct Printer {
 
 /// Prints the last records, then new ones as they arrive, until interrupted.
 pub(super) fn follow(cluster: &ClusterArgs, count: usize, args: &FilterArgs, format: Format) -> anyhow::Result<()> {
-    let (filter, count) = (args.asked()?, Some(u32::try_from(count).unwrap_or(u32::MAX)));
+    let (filter, count) = (asked(&args.filter()?), Some(u32::try_from(count).unwrap_or(u32::MAX)));
     runtime()?.block_on(async {
-        let followers = Followers::of(cluster.clone(), output::note).await?;
+        let followers = super::followers(cluster, output::note).await?;
         args.region().map(|region| followers.client().known(region)).transpose()?;
-        let extent = Extent { region: args.region(), gives_up: true, shutdown: CancellationToken::new() };
+        let followed = Followed { region: args.region(), gives_up: true, shutdown: CancellationToken::new() };
         let (first, heard_ms) = (followers.client(), now_ms());
         let printer = |region: &RegionName| {
             // A Region that joins later has only new records.
@@ -45,12 +45,12 @@ pub(super) fn follow(cluster: &ClusterArgs, count: usize, args: &FilterArgs, for
             let (region, filter) = (region.clone(), filter.clone());
             Printer { region, filter, format, count, position: None, heard_ms, printed_ms: None, resumes: false }
         };
-        Ok(followers.run(extent, printer).await?)
+        Ok(followers.run(followed, printer).await?)
     })
 }
 
 impl Sink for Printer {
-    fn request(&mut self) -> anyhow::Result<TailAuditRequest> {
+    fn request(&mut self) -> kms_client::Result<TailAuditRequest> {
         let mut filter = self.filter.clone();
         if let Some(count) = self.count.take() {
             return Ok(TailAuditRequest { filter: Some(filter), count, ..TailAuditRequest::default() });
@@ -66,7 +66,7 @@ impl Sink for Printer {
         Ok(TailAuditRequest { filter: Some(filter), count, resume, ..TailAuditRequest::default() })
     }
 
-    async fn take(&mut self, _: &Client, page: AuditPage) -> anyhow::Result<bool> {
+    async fn take(&mut self, _: &Client, page: AuditPage) -> kms_client::Result<bool> {
         let position = position_of(&page);
         if std::mem::take(&mut self.resumes) && position.is_some() && position != self.position {
             output::note(format_args!(

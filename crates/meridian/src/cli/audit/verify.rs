@@ -1,60 +1,133 @@
 //! `meridian audit verify`.
 
-use super::mirrored::Checked;
-use super::places::Logs;
+use super::copies;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
-use kms_audit::{Evidence, Report, UnreadDays, verify};
+use clap::Args;
+use kms_audit::{Check, CheckedCopy, Day, Days, Piece, Report, UnreadDays};
+use kms_client::audit::{Opened, Sources};
 use kms_client::text::time;
 use kms_types::RegionName;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
-pub(super) fn run(logs: &Logs, format: Format) -> anyhow::Result<()> {
-    let verifier = logs.copy.verifier();
-    let mut reports = Vec::new();
-    for log in &logs.logs {
-        let evidence = Evidence {
-            start: log.start,
-            heads: log.end.as_slice(),
-            checkpoints: &log.checkpoints,
-            breaks: &log.breaks,
-            ended_by: logs.ended_by.as_ref(),
-            archived: &log.archived,
-            verifier: &verifier,
-        };
-        reports.push(verify(&log.files, &evidence)?);
-    }
-    logs.end_progress();
-    let wrong = reports.iter().map(|report| report.findings_total).sum::<u64>() + logs.mirror.findings();
-    match format {
-        Format::Json => output::json(&reports.iter().map(as_json).chain(logs.mirror.as_json()).collect::<Vec<_>>())?,
-        Format::Table => {
-            output::line(table(&reports));
-            findings(logs, &reports);
-        }
-    }
-    if wrong == 0 {
-        Ok(logs.outcome(&reports)?)
-    } else {
-        Err(Failure::failed(format!("the audit log has {wrong} findings")).into())
+/// The options that select days.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct DaysArgs {
+    /// First day to check, in UTC, such as 2026-11-28.
+    #[arg(long, value_name = "DAY", value_parser = day)]
+    from: Option<Day>,
+    /// Last day to check.
+    #[arg(long, value_name = "DAY", value_parser = day)]
+    to: Option<Day>,
+}
+
+impl From<DaysArgs> for Days {
+    fn from(DaysArgs { from, to }: DaysArgs) -> Self {
+        Self { from, to }
     }
 }
 
-/// Prints the results for a mirror that was read without any Region.
-pub(super) fn of_mirror(checked: &Checked, format: Format) -> anyhow::Result<()> {
+fn day(text: &str) -> Result<Day, &'static str> {
+    Day::parse(text).ok_or("must be a day such as 2026-11-28")
+}
+
+/// Verifies the logs, and prints the results for them and their copies. `end_progress` is called before that.
+pub(super) fn run(mut opened: Opened<Check>, end_progress: impl FnOnce(), format: Format) -> anyhow::Result<()> {
+    let mut reports = opened.logs.verify_logs()?;
+    opened.logs.complete(&mut reports);
+    end_progress();
+
+    let check = &opened.logs;
     match format {
-        Format::Json => output::json(&checked.as_json().collect::<Vec<_>>())?,
-        Format::Table => checked.print(),
+        Format::Json => output::json(&all_as_json(check, &reports))?,
+        Format::Table => print(check, &reports),
     }
-    match checked.findings() {
-        0 if checked.has_records() => Ok(()),
-        0 => Err(Failure::unavailable("no record of the mirror was read").into()),
-        wrong => Err(Failure::failed(format!("the mirror has {wrong} findings")).into()),
+    match count_findings(check, &reports) {
+        0 => Ok(outcome(&opened, &reports)?),
+        count => Err(Failure::failed(format!("the audit log has {count} findings")).into()),
     }
+}
+
+/// Lists some files of one Region's log in one directory for verification.
+///
+/// # Errors
+/// Fails if the files do not have the names of such pieces, or if the cluster is unknown.
+pub(super) fn of_files(files: &[PathBuf], sources: &Sources) -> Result<Opened<Check>, Failure> {
+    let mut places = BTreeSet::new();
+    let mut pieces = BTreeSet::new();
+    for file in files {
+        if !file.is_file() {
+            return Err(Failure::unavailable(format!("{} is no file", file.display())));
+        }
+        let Some((region, piece)) = file.file_name().and_then(|name| name.to_str()).and_then(Piece::of_file) else {
+            return Err(Failure::usage(format!(
+                "{} is not named like an audit log: audit-REGION-DAY.jsonl",
+                file.display()
+            )));
+        };
+        places
+            .insert((file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")), region));
+        pieces.insert(piece);
+    }
+
+    let (Some((directory, region)), 1) = (places.first(), places.len()) else {
+        return Err(Failure::usage("name files of one Region in one directory, or use --data-dir or --archive"));
+    };
+    Ok(sources.check_pieces(directory, region, &Vec::from_iter(pieces))?)
+}
+
+/// Returns the number of findings in the logs and their copies.
+pub(super) fn count_findings(check: &Check, reports: &[Report]) -> u64 {
+    reports.iter().map(|report| report.findings_total).chain(check.copies.iter().map(CheckedCopy::findings)).sum()
+}
+
+/// Returns the outcome of a check without findings.
+///
+/// # Errors
+/// Fails if the log of a member was not read, or no record was.
+pub(super) fn outcome(opened: &Opened<Check>, reports: &[Report]) -> Result<(), Failure> {
+    if let Some((_, first)) = opened.unanswered.first() {
+        let regions: Vec<&str> = opened.unanswered.iter().map(|(region, _)| region.as_str()).collect();
+        return Err(Failure::new(first.kind().into(), format!("these logs were not checked: {}", regions.join(", "))));
+    }
+
+    let check = &opened.logs;
+    if reports.iter().chain(check.copies.iter().map(|copy| &copy.report)).any(|report| report.records > 0) {
+        return Ok(());
+    }
+    match (check.days.is_range(), reports) {
+        (true, _) => Err(Failure::unavailable("no record of these days was read")),
+        (false, []) => Err(Failure::unavailable("no record of the folders was read")),
+        (false, _) => Ok(()),
+    }
+}
+
+/// Returns the reports of the logs and then of their copies. Each has the keys that were found in folders.
+pub(super) fn all_as_json(check: &Check, reports: &[Report]) -> Vec<Value> {
+    let mut all: Vec<Value> = reports.iter().map(as_json).chain(check.copies.iter().map(copies::as_json)).collect();
+    all.iter_mut().for_each(|report| report["folder_keys"] = copies::keys_as_json(check));
+    all
+}
+
+/// Prints the results for the logs and their copies.
+pub(super) fn print(check: &Check, reports: &[Report]) {
+    if !reports.is_empty() {
+        output::line(table(reports));
+    }
+    findings(check, reports);
+    for folder in &check.emptied {
+        output::note(format_args!(
+            "{} has no records left: it was the oldest copy, and they were removed",
+            folder.display()
+        ));
+    }
+    copies::print(check);
 }
 
 /// Formats a table with one line for each log.
-pub(super) fn table(reports: &[Report]) -> String {
+fn table(reports: &[Report]) -> String {
     let rows = reports.iter().map(|report| {
         vec![
             report.log.region().to_string(),
@@ -83,8 +156,8 @@ fn result(report: &Report) -> String {
 
 /// Prints what no checkpoint covers, the removed records that were not read, every declared loss, and every finding
 /// with its position.
-pub(super) fn findings(logs: &Logs, reports: &[Report]) {
-    for (log, report) in logs.logs.iter().zip(reports) {
+fn findings(check: &Check, reports: &[Report]) {
+    for (log, report) in check.logs.iter().zip(reports) {
         let region = report.log.region();
         if log.end.is_some() && report.records > 0 && report.countersigned_to < report.last.map(|last| last.sequence) {
             output::line(format_args!(
@@ -100,7 +173,8 @@ pub(super) fn findings(logs: &Logs, reports: &[Report]) {
             output::line(format_args!("{region}: these files are of a former log; its end was declared {declared}"));
         }
         output::lines(unread_sentences(report).map(|sentence| format!("{region}: {sentence}")));
-        for loss in report.losses.iter().filter(|loss| !logs.mirror.has_log_before(&loss.declared)) {
+        let is_copied = |declared| check.copies.iter().any(|copy| copy.report.ended_by.as_ref() == Some(declared));
+        for loss in report.losses.iter().filter(|loss| !is_copied(&loss.declared)) {
             let countersigners: Vec<&str> = loss.countersigners.iter().map(RegionName::as_str).collect();
             let vouching =
                 if countersigners.is_empty() { "no other Region".to_owned() } else { countersigners.join(" and ") };
@@ -112,7 +186,6 @@ pub(super) fn findings(logs: &Logs, reports: &[Report]) {
         }
         output::lines(report.findings.iter().map(|finding| format!("{region}: {finding}")));
     }
-    logs.mirror.print();
 }
 
 /// Describes the records that notes have replaced. Retention writes a note each day, so consecutive ones are joined.

@@ -66,7 +66,7 @@ pub(super) fn print(
     if is_demo {
         output::line(format_args!(
             "\nOpen the console, and try\n  \
-             1. Kill {first}. Its calls go to the other Regions, and only its single-Region key stops.\n  \
+             1. Kill {first}. Its calls go to the other Regions, except those that the page Readiness names.\n  \
              2. Move its keys away.\n  \
              3. Restart it. It returns as a replica.\n  \
              4. Destroy its disk. It restores itself, with its single-Region key.\n"

@@ -1,16 +1,17 @@
 //! `drill verify`: checks the signature of a saved report, also for the console.
 
 use crate::cli::cluster::{ClusterArgs, none_running};
+use crate::cli::runtime;
 use crate::cli::signed::signing_keys;
-use crate::cli::{evidence, runtime};
 use crate::exit::Failure;
 use crate::output::{self, Format};
+use kms_audit::CheckpointCopy;
 use kms_client::Client;
+use kms_client::audit::{evidence, read_evidence};
 use kms_client::text::{counted, time};
 use kms_console::CheckedDrill;
 use kms_dev::runtime_file;
 use kms_drill::signed::{Verified, verify};
-use kms_node::checkpoint_copy::CheckpointCopy;
 use kms_types::RegionName;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,11 @@ pub(super) fn run(
             return Err(Failure::usage("--data-dir reads files, --cluster asks Regions: name one of them").into());
         }
         Some(data_dir) => public_keys(data_dir)?,
-        None if cluster.names_file() => runtime()?.block_on(evidence::ask(&cluster.connect()?))?.copy,
+        None if cluster.names_file() => {
+            let reported = runtime()?.block_on(evidence::ask(&cluster.connect()?))?;
+            reported.remarks.iter().for_each(output::note);
+            reported.copy
+        }
         None => {
             let running = runtime_file::read(cluster.port())?.ok_or_else(|| none_running(cluster.port()))?;
             public_keys(&running.data_dir)?
@@ -44,6 +49,7 @@ pub(super) fn run(
             "passed": summary.passed,
             "not_tried": summary.not_tried.len(),
             "stopped_applications": summary.stopped_applications(),
+            "unproven_applications": summary.unproven_applications(),
             "signed_by": statement.region.as_str(),
             "signed_at_ms": statement.stated_at.millis(),
             "requester": statement.requester,
@@ -60,6 +66,9 @@ pub(super) fn run(
     output::line(format_args!("The files are unchanged. The drill {} {result}.", summary.drill));
     if let stopped @ 1.. = summary.stopped_applications() {
         output::line(format_args!("{} did not fail over.", counted(stopped, "application")));
+    }
+    if let unproven @ 1.. = summary.unproven_applications() {
+        output::line(format_args!("The failover of {} is not proven.", counted(unproven, "application")));
     }
     output::line(format_args!(
         "Signed by {} at {}, for the operator `{}` at {} (request {}).",
@@ -84,6 +93,7 @@ pub(crate) async fn for_console(
     let page = String::from_utf8(page)?;
     Ok(CheckedDrill {
         stopped_applications: summary.stopped_applications(),
+        unproven_applications: summary.unproven_applications(),
         drill: summary.drill,
         passed: summary.passed,
         not_tried: summary.not_tried.len(),
@@ -103,13 +113,13 @@ fn public_keys(directory: &Path) -> anyhow::Result<CheckpointCopy> {
     }
     let mut found: Option<CheckpointCopy> = None;
     for place in places.into_iter().filter(|place| place.is_dir()) {
-        let Some(copy) = CheckpointCopy::read(&place)? else { continue };
+        let Some(copy) = read_evidence(&place)? else { continue };
         match &mut found {
             Some(found) => found.merge(copy),
             None => found = Some(copy),
         }
     }
-    let file = kms_node::checkpoint_copy::FILE;
+    let file = CheckpointCopy::FILE;
     found.ok_or_else(|| {
         let directory = directory.display();
         Failure::unavailable(format!("there is no {file} in {directory}, which has the Regions' public keys")).into()

@@ -5,11 +5,15 @@ use crate::output::{self, Format};
 use clap::Args;
 use kms_client::{Client, disable};
 
+const TERRAFORM_WARNING: &str = "If Terraform or a similar tool manages this key, its next run enables the key again. \
+                                 Pause that pipeline, unless its code ignores `is_enabled` and `enabled`, as Meridian's \
+                                 module does.";
+
 /// Disable a key in all its Regions, also in one that is down.
 ///
 /// A Region that is down applies the order when it catches up with the others. The command names each Region that has not
 /// confirmed, and exits with code 69 then. It needs the permission `admin`; no key policy applies. A scheduled deletion stays.
-/// To undo it, call EnableKey in each Region.
+/// To undo it, call EnableKey in each Region. `terraform apply` does that too, unless its code ignores the key's state.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   meridian keys disable alias/orders --everywhere --cluster prod")]
@@ -33,6 +37,7 @@ pub(super) async fn run(client: &Client, args: &DisableArgs, format: Format) -> 
         Format::Json => output::sorted_json(&done)?,
         Format::Table => print(&done),
     }
+    output::note(TERRAFORM_WARNING);
     Ok(done.check()?)
 }
 

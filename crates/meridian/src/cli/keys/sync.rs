@@ -22,18 +22,22 @@ const USER_AGENT: &str = concat!("meridian-keys/", env!("CARGO_PKG_VERSION"));
 Examples:
   meridian keys sync alias/orders --from us-east-1 --cluster prod
   meridian keys sync --all --from us-east-1 --to eu-west-1 --only grants,aliases --plan
+  meridian keys sync alias/orders --from us-east-1,eu-west-1 --only grants --revocations --yes
 
 It calls the AWS API with your AWS credentials, enables no key, and can be repeated.")]
 pub(super) struct SyncArgs {
-    /// Region to copy from. An alias is resolved there.
-    #[arg(long, value_name = "REGION")]
-    from: String,
+    /// Region to copy from. An alias is resolved there. With `--only grants`, several Regions.
+    #[arg(long, value_name = "REGION", value_delimiter = ',', required = true)]
+    from: Vec<String>,
     /// Regions to copy to [default: all that hold the key].
     #[arg(long, value_name = "REGION", value_delimiter = ',')]
     to: Vec<String>,
     /// Properties to copy [default: all].
     #[arg(long, value_enum, value_name = "PROPERTY", value_delimiter = ',')]
     only: Vec<Copied>,
+    /// Also revoke each grant that one of these Regions has revoked or retired, in the sources too.
+    #[arg(long)]
+    revocations: bool,
     #[command(flatten)]
     copy: CopyArgs,
 }
@@ -107,25 +111,52 @@ impl SyncArgs {
         if region.is_some() {
             return Err(Failure::usage("name the Regions with --from and --to, not with --region").into());
         }
-        if self.to.contains(&self.from) {
-            return Err(Failure::usage("--from and --to name the same Region").into());
-        }
-
         let only = self.only.iter().map(|copied| match copied {
             Copied::Policy => Property::Policy,
             Copied::Grants => Property::Grants,
             Copied::Aliases => Property::Aliases,
             Copied::Tags => Property::Tags,
         });
-        let from = Some(client.known(&self.from)?);
+        let mut sources: Vec<RegionName> =
+            self.from.iter().map(|region| client.known(region)).collect::<Result<_, _>>()?;
+        sources.sort();
+        sources.dedup();
+        let from = sources.pop();
+        let options = Options {
+            only: only.collect(),
+            revocations: self.revocations,
+            further_sources: sources,
+            ..self.copy.options()
+        };
+        self.check(&options)?;
+
         let request = Request {
             key: self.copy.key.clone(),
-            alias_region: from.clone(),
+            // One of several sources may be silent, so every Region resolves an alias then.
+            alias_region: if options.further_sources.is_empty() { from.clone() } else { None },
             from,
             to: self.to.iter().map(|region| client.known(region)).collect::<Result<_, _>>()?,
-            options: Options { only: only.collect(), ..self.copy.options() },
+            options,
         };
         self.copy.run(client, &request, format).await
+    }
+
+    fn check(&self, options: &Options) -> Result<(), Failure> {
+        if options.revocations && !options.copies(Property::Grants) {
+            return Err(Failure::usage("--revocations needs the grants in --only"));
+        }
+        if options.further_sources.is_empty() {
+            let is_own_target = self.from.iter().any(|from| self.to.contains(from));
+            return if is_own_target { Err(Failure::usage("--from and --to name the same Region")) } else { Ok(()) };
+        }
+
+        if options.only.is_empty() || options.only.iter().any(|property| *property != Property::Grants) {
+            return Err(Failure::usage("several Regions in --from need --only grants"));
+        }
+        if options.remove {
+            return Err(Failure::usage("--remove needs one Region in --from; for several, use --revocations"));
+        }
+        Ok(())
     }
 }
 
@@ -160,7 +191,7 @@ impl CopyArgs {
         if format == Format::Table {
             print_plan(&plan);
         }
-        let outcome = if self.plan { None } else { Some(Box::pin(self.apply(client, &plan)).await?) };
+        let outcome = if self.plan { None } else { Some(Box::pin(self.apply(client, request, &plan)).await?) };
         if format == Format::Json {
             let plan = PlanOfCluster { cluster_id: client.cluster_id().to_string(), plan: &plan };
             output::streamed_json(&Report { plan, outcome: outcome.as_ref() })?;
@@ -174,6 +205,10 @@ impl CopyArgs {
             return Err(Failure::new(first.kind.into(), text).into());
         }
         require_all(&plan.silent_regions)?;
+        if let Some(LeftOut { key_id, region, reason, .. }) = plan.left_out.iter().find(|left_out| left_out.is_failure)
+        {
+            return Err(Failure::failed(format!("the grants of {key_id} in {region} are incomplete. {reason}")).into());
+        }
         match (&self.key, plan.left_out.iter().find(|left_out| left_out.whole_key)) {
             (Some(key), Some(LeftOut { region, .. })) => {
                 Err(Failure::failed(format!("{key} cannot be copied to {region}")).into())
@@ -182,17 +217,22 @@ impl CopyArgs {
         }
     }
 
-    async fn apply(&self, client: &Client, plan: &Plan) -> anyhow::Result<Outcome> {
+    async fn apply(&self, client: &Client, request: &Request, plan: &Plan) -> anyhow::Result<Outcome> {
         if plan.changes.is_empty() {
             return Ok(Outcome::default());
         }
 
         let mut called = BTreeSet::new();
         for Change { from, region, steps, .. } in &plan.changes {
-            called
-                .extend(steps.iter().map(|step| if matches!(step, Step::ReplicateKey { .. }) { from } else { region }));
+            called.insert(region);
+            if matches!(steps.first(), Some(Step::ReplicateKey { .. })) {
+                called.insert(from);
+            }
         }
         let api = credentials::connect(client, &self.endpoints, USER_AGENT, called).await?;
+        if !request.options.skips_silent_regions() {
+            api.require_all()?;
+        }
 
         confirm(&format!("Change {}?", counted(plan.changes.len(), "replica")), self.yes)?;
         Ok(sync::apply(client, &api, plan).await)
@@ -201,8 +241,9 @@ impl CopyArgs {
 
 fn print_plan(plan: &Plan) {
     output::line(output::plan_heading(0));
-    for Change { key_id, aliases, from, region, steps, effect } in &plan.changes {
-        output::line(format_args!("\n{} from {from} to {region}", key_name(key_id, aliases)));
+    for Change { key_id, aliases, from, also_from, region, steps, effect, .. } in &plan.changes {
+        let others: String = also_from.iter().flat_map(|source| [", ", source]).collect();
+        output::line(format_args!("\n{} from {from}{others} to {region}", key_name(key_id, aliases)));
         steps.iter().for_each(|step| detail(step.operation(), &step.summary()));
         for (label, entries) in [("Gains access", &effect.gains), ("Loses access", &effect.losses)] {
             for entry in entries {
@@ -210,13 +251,24 @@ fn print_plan(plan: &Plan) {
                 entry.conditions.iter().for_each(|condition| detail("  if", condition));
             }
         }
+        let mut deletes_alias = false;
+        for step in steps {
+            if let Step::DeleteAlias(alias) = step {
+                detail("Loses access", &format!("every request that names the key as {alias}"));
+                deletes_alias = true;
+            }
+        }
+
         if effect.grants_not_evaluated > 0 {
             detail(
                 "Not evaluated",
                 &format!("the effect of the last {} above", counted(effect.grants_not_evaluated, "grant")),
             );
-        } else if effect.gains.is_empty() && effect.losses.is_empty() {
+        } else if effect.gains.is_empty() && effect.losses.is_empty() && !deletes_alias {
             detail("Access", "No principal gains or loses a permission.");
+        }
+        if steps.iter().any(Step::changes_tags_or_aliases) {
+            detail("Not evaluated", "the policies of single sessions, which may test the key's tags or aliases");
         }
     }
 

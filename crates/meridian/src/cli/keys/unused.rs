@@ -13,6 +13,9 @@ pub(super) fn print(list: &UnusedKeys, format: Format) -> anyhow::Result<()> {
         let fit = Fit { optional: &["REGIONS"], least: &[("ALIASES", 20)] };
         output::line(fit.table(&["KEY ID", "STATE", "LAST USE", "REGIONS", "ALIASES"], list.keys.iter().map(row)));
         output::note(counted(list.keys.len(), "unused key"));
+        if list.keys.iter().any(|unused| !matches!(unused.key.key_spec.split('_').next(), Some("SYMMETRIC" | "HMAC"))) {
+            output::note("Some are asymmetric. No Region sees the use of a public key that a program has fetched.");
+        }
     }
 
     if list.is_truncated {

@@ -4,6 +4,7 @@ use super::PromoteArgs;
 use crate::cli::confirm::confirm;
 use crate::exit::Failure;
 use crate::output::{self, Format};
+use kms_client::advice::quoted;
 use kms_client::readiness::{self, Forecast, Question};
 use kms_client::{Client, failover};
 use serde::Serialize;
@@ -34,7 +35,7 @@ pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
     let ((), forecast) = runtime.block_on(futures::future::join(plan.add_names(client), forecast(client, args)));
     let shown = Shown { plan: &plan, readiness: forecast.as_ref().and_then(|forecast| forecast.as_ref().ok()) };
     let mut facts = plan.facts();
-    facts.extend(forecast.iter().flat_map(|forecast| forecast_facts(forecast, &plan.region)));
+    facts.extend(forecast.iter().flat_map(|forecast| forecast_facts(forecast, &plan.region, args)));
     match args.output {
         Format::Table => output::line(output::plan(12, &facts)),
         Format::Json if args.plan => output::plan_json(&shown)?,
@@ -72,13 +73,20 @@ async fn forecast(client: &Client, args: &PromoteArgs) -> Option<kms_client::Res
     Some(readiness::forecast_within(client, &question, limit).await)
 }
 
-fn forecast_facts(forecast: &kms_client::Result<Forecast>, region: &str) -> Vec<(&'static str, String)> {
+fn forecast_facts(
+    forecast: &kms_client::Result<Forecast>,
+    region: &str,
+    args: &PromoteArgs,
+) -> Vec<(&'static str, String)> {
     let mut lines = match forecast {
         Ok(forecast) => forecast.summary(),
         Err(error) => vec![format!("unknown: {error}")],
     };
     if forecast.is_err() || lines.len() > 1 {
-        lines.push(format!("details and repairs: meridian readiness --without {region}"));
+        let mirror = args.mirror.as_ref().map(|mirror| format!(" --mirror {}", quoted(&mirror.to_string_lossy())));
+        let hours = forecast.as_ref().ok().and_then(Forecast::hours_beyond_usual_period);
+        let options: String = mirror.into_iter().chain(hours.map(|hours| format!(" --since {hours}h"))).collect();
+        lines.push(format!("details and repairs: meridian readiness --without {region}{options}"));
     }
     ["Applications"].into_iter().chain(std::iter::repeat("")).zip(lines).collect()
 }

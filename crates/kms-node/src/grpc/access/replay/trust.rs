@@ -7,6 +7,14 @@ use kms_core::control::{ClusterFingerprints, FileKind};
 use kms_proto::cluster::v1::ReplayTrust;
 use kms_proto::cluster::v1::replay_trust::FileCaller;
 use kms_service::Replay;
+use kms_types::RegionName;
+
+/// Returns the Regions that have last reported the principals file that this Region has now.
+pub(super) fn regions_with_same_file(handles: &Handles, reported: &ClusterFingerprints) -> Vec<RegionName> {
+    let own = &handles.identity.known.file.load().fingerprint;
+    let same = reported.regions.iter().filter(|(_, theirs)| theirs.present(FileKind::Principals) == Some(own));
+    same.map(|(region, _)| RegionName::clone(region)).collect()
+}
 
 pub(super) fn of(handles: &Handles, reported: &ClusterFingerprints, replay: &Replay) -> ReplayTrust {
     let known = &handles.identity.known;
@@ -19,10 +27,8 @@ pub(super) fn of(handles: &Handles, reported: &ClusterFingerprints, replay: &Rep
     if let Some([provider, ..]) = first.call.session_start().token {
         trust.issuer_keys = known.principals.token_issuers().key_fingerprints(provider);
     } else if first.call.is_of_file() {
-        let own = &known.file.load().fingerprint;
-        let has_same_file = reported.regions.iter().any(|(region, theirs)| {
-            region.as_str() == replay.call.region() && theirs.present(FileKind::Principals) == Some(own)
-        });
+        let has_same_file =
+            regions_with_same_file(handles, reported).iter().any(|region| region.as_str() == replay.call.region());
         let (epoch, tag) = credential_tag(known, &first.call).unwrap_or_default();
         trust.file_caller = Some(FileCaller { has_same_file, epoch, tag });
     }

@@ -9,7 +9,7 @@ use super::inspector::Inspector;
 use super::pruning::prune;
 use super::recorder::Recorder;
 use super::survey::{Standing, Survey};
-use super::{BackupFolder, Phase};
+use super::{BackupFolder, Facts, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
 use crate::node::backups::installation;
@@ -19,15 +19,13 @@ use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_backup::{FolderFile, Generation, Kind, Position, RegionFiles};
-use kms_core::control::{FormatLevel, LossRecord};
+use kms_core::control::FormatLevel;
 use kms_core::recovery::backup::{Coverage, Reach, Receipt};
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
 use kms_proto::regional_codec::Row;
-use kms_types::{RegionName, Timestamp};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -61,23 +59,14 @@ struct Keeper {
     runtime: Handle,
     /// The facts at the last check. They are read before the state, which may have become complete since.
     facts: Facts,
+    /// [`BackupHeader::authorities`] at the last check.
+    authorities: Vec<u64>,
     /// [`BackupHeader::follows`] of the next file.
     follows: u64,
     /// [`BackupHeader::succeeds`] of the next file.
     succeeds: u64,
     /// The full backup of the open file of changes.
     full: Option<Full>,
-}
-
-/// What only headers and full backups record. A change of these facts needs new files.
-#[derive(Default, PartialEq, Eq)]
-struct Facts {
-    authorities: Vec<u64>,
-    regions: BTreeSet<RegionName>,
-    losses: Option<LossRecord>,
-    is_partial: bool,
-    /// Represents the known batches that the store lacks.
-    missing_period: Option<(Timestamp, Timestamp)>,
 }
 
 /// A new file of changes, and the state at which it begins.
@@ -119,6 +108,7 @@ pub(crate) fn start(
         shutdown,
         runtime: Handle::current(),
         facts: Facts::default(),
+        authorities: Vec::new(),
         follows: 0,
         succeeds: 0,
         full: None,
@@ -173,16 +163,11 @@ impl Keeper {
 
     /// Asks for new files if the facts in the newest ones are out of date.
     fn follow_facts(&mut self) {
-        let control = self.source.control.state();
-        let facts = Facts {
-            authorities: installation::authorities(&self.source.tls),
-            regions: installation::regions(&control),
-            losses: control.loss_record(&self.files.region),
-            is_partial: self.folder.is_incomplete(),
-            missing_period: self.folder.reached.missing_period(&self.folder.recorded()),
-        };
-        if facts != self.facts {
+        let facts = self.folder.facts();
+        let authorities = installation::authorities(&self.source.tls);
+        if facts != self.facts || authorities != self.authorities {
             self.facts = facts;
+            self.authorities = authorities;
             self.folder.replaced();
         }
     }
@@ -242,7 +227,7 @@ impl Keeper {
             health.full_fault.clone_from(&fault);
             health.has_stamps |= is_stamped && records_stamps && fault.is_none();
             if fault.is_none() {
-                health.is_partial = self.facts.is_partial;
+                health.written.clone_from(&self.facts);
             }
         });
         self.full = written.ok();

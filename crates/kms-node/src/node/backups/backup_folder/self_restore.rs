@@ -3,7 +3,7 @@
 use super::survey::Survey;
 use crate::node::backups::backup_file::BackupSource;
 use crate::node::backups::lost_changes::LostChanges;
-use crate::signatures::RegionKeys;
+use crate::signatures::region_keys;
 use kms_audit::{ServiceEvent, Signature, SigningKeyId, Verifier as _};
 use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
@@ -69,7 +69,7 @@ impl Pass<'_> {
         wanted: &BTreeSet<Generation>,
         runtime: &Handle,
     ) -> anyhow::Result<Outcome> {
-        let (source, keys) = (self.source, RegionKeys::of(&self.source.control.state()));
+        let (source, keys) = (self.source, region_keys(&self.source.control.state()));
         let opening = &|header: &BackupHeader, start: &[u8]| {
             let locked = |_opaque| ReadError::Locked("only the recipient's private key opens it".to_owned());
             source.registration.keyring.open_backup(&header.region_data_key, start).map_err(locked)

@@ -2,7 +2,7 @@
 
 use crate::node::backups::installation::is_of_installation;
 use crate::node::backups::ledger::Ledger;
-use crate::signatures::RegionKeys;
+use crate::signatures::region_keys;
 use kms_backup::Generation;
 use kms_core::control::ControlState;
 use kms_proto::backup_codec::BackupHeader;
@@ -51,7 +51,7 @@ impl History<'_> {
             return Ok(if self.is_second(generation.id)? { Writer::SecondNode } else { Writer::ThisRegion });
         };
 
-        let signer = header.signing_key_id.filter(|key| !RegionKeys::of(self.control).has(self.region, key));
+        let signer = header.signing_key_id.filter(|key| !region_keys(self.control).has(self.region, key));
         let Some(foreign_signer) = signer else {
             let follows_this_run = self.present.is_some_and(|present| present.id == header.follows);
             let is_second = self.ran_beside(generation, header, follows_this_run)?;

@@ -1,0 +1,170 @@
+//! Finds the grants that a target lacks because it has revoked an equal grant with another ID: a copy of version 0.5, or one
+//! that Terraform has created there.
+//!
+//! A tombstone has no terms, so they come from the record of the grant's creation in the target's audit log.
+
+use super::known_grants::KnownGrants;
+use crate::audit::{OwnLogs, Sources};
+use crate::keys::grant_terms::original_id;
+use crate::{Client, ClientError, Result, access};
+use kms_audit::{Entry, Filter, WantedOutcome};
+use kms_proto::cluster::v1::{FindGrantsRequest, KeyGrant};
+use kms_types::{KeyId, RegionName};
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
+
+/// Longest search for the terms of one key's revoked grants.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What a grant permits, in the form of its record.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Terms {
+    grantee_principal: String,
+    grantee_service_principal: String,
+    operations: BTreeSet<String>,
+    constraints: Constraints,
+}
+
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Constraints {
+    encryption_context_equals: BTreeMap<String, String>,
+    encryption_context_subset: BTreeMap<String, String>,
+    source_arn: String,
+}
+
+/// Adds to `known` what the Region `to` has revoked since `from` created the grants that it lacks.
+pub(super) async fn find(client: &Client, key_id: &str, from: &str, to: &str, known: &mut KnownGrants) -> Result<()> {
+    let lacking = lacking(known, from, to);
+    let Some(since_ms) = lacking.iter().map(|(_, created_at_ms)| *created_at_ms).min() else { return Ok(()) };
+
+    let region = client.known(to)?;
+    let request =
+        FindGrantsRequest { key_id: key_id.to_owned(), grant_ids: Vec::new(), revoked_since_ms: Some(since_ms) };
+    let revocations = client.ask(&region, client.inspection(&region)?.find_grants(request)).await?;
+
+    // If the source knows a revoked ID, the revocation concerns that grant and no other.
+    let mut unknown: BTreeSet<String> = revocations.revoked_at_ms.keys().cloned().collect();
+    let shared = KnownGrants::read_all(client, key_id, &BTreeSet::from([from]), &unknown).await?;
+    unknown.retain(|id| !shared.of(from).present.contains_key(id) && !shared.of(from).revoked.contains(id));
+
+    if unknown.is_empty() && !revocations.has_more_revocations {
+        return Ok(());
+    }
+
+    let users: BTreeSet<String> = access::user_arns(client, &region).await?.into_values().collect();
+    let mut latest = BTreeMap::<Terms, (u64, String)>::new();
+    for (id, terms) in recorded_terms(client, region, key_id, unknown.clone()).await? {
+        // The record may have the former name of a renamed user.
+        if !terms.grantee_principal.contains(":user/") || users.contains(&terms.grantee_principal) {
+            unknown.remove(&id);
+        }
+
+        let revocation = (revocations.revoked_at_ms.get(&id).copied().unwrap_or_default(), id);
+        let other = latest.entry(terms).or_default();
+        if revocation > *other {
+            *other = revocation;
+        }
+    }
+
+    let last_unknown_ms = unknown.iter().filter_map(|id| revocations.revoked_at_ms.get(id).copied()).max();
+    let mut revoked_equals = BTreeMap::new();
+    let mut maybe_revoked = BTreeSet::new();
+    for (grant, created_at_ms) in lacking {
+        // A grant that is younger than the revocation gives the access again on purpose.
+        if let Some((revoked_at_ms, id)) = latest.get(&Terms::of(grant))
+            && *revoked_at_ms >= created_at_ms
+        {
+            revoked_equals.insert(grant.grant_id.clone(), id.clone());
+        } else if revocations.has_more_revocations || last_unknown_ms >= Some(created_at_ms) {
+            maybe_revoked.insert(grant.grant_id.clone());
+        }
+    }
+
+    let target = known.regions.entry(to.to_owned()).or_default();
+    target.revoked_equals = revoked_equals;
+    target.maybe_revoked = maybe_revoked;
+    Ok(())
+}
+
+/// Returns the grants of `from` that could be copied to `to`, each with the time of its creation. That is zero if it is unknown.
+fn lacking<'a>(known: &'a KnownGrants, from: &str, to: &str) -> Vec<(&'a KeyGrant, u64)> {
+    let Some(target) = known.regions.get(to).filter(|target| !target.is_earlier_version) else { return Vec::new() };
+    let created_at_ms = |grant: &KeyGrant| {
+        // A copy is younger than its original, which another Region may have.
+        let id = original_id(grant).unwrap_or(&grant.grant_id);
+        known.regions.values().filter_map(|region| region.created_at_ms.get(id).copied()).min().unwrap_or_default()
+    };
+
+    let grants = known.of(from).present.values();
+    let lacking = grants.filter(|grant| !target.present.contains_key(&grant.grant_id) && !target.has_revoked(grant));
+    lacking.map(|grant| (grant, created_at_ms(grant))).collect()
+}
+
+/// Searches a Region's audit log for the terms of some grants. Leaves out those that it does not find in time.
+async fn recorded_terms(
+    client: &Client,
+    region: RegionName,
+    key_id: &str,
+    mut wanted: BTreeSet<String>,
+) -> Result<Vec<(String, Terms)>> {
+    let sources = Sources {
+        own: OwnLogs::Running(client.clone(), Handle::current()),
+        mirror: None,
+        archives: Vec::new(),
+        cluster: Some(client.cluster_id().clone()),
+    };
+    let filter = Filter {
+        key: Some(KeyId::parse(key_id).map_err(ClientError::caused_by)?),
+        operation: Some("CreateGrant".to_owned()),
+        outcome: Some(WantedOutcome::Success),
+        ..Filter::default()
+    };
+
+    let search = move || {
+        let deadline = Instant::now() + SEARCH_TIMEOUT;
+        let mut terms = Vec::new();
+        let Some(history) = sources.histories(Some(region.as_str()), None)?.logs.pop() else { return Ok(terms) };
+
+        for entry in history.read(&filter, None) {
+            if let Entry::Page(page) = entry? {
+                let created = page.found.iter().filter_map(|found| Terms::of_record(&found.text));
+                terms.extend(created.filter(|(id, _)| wanted.remove(id)));
+            }
+            if wanted.is_empty() || Instant::now() >= deadline {
+                break;
+            }
+        }
+        Ok(terms)
+    };
+    spawn_blocking(search).await.map_err(ClientError::caused_by)?
+}
+
+impl Terms {
+    fn of(grant: &KeyGrant) -> Self {
+        Self {
+            grantee_principal: grant.grantee_principal.clone(),
+            grantee_service_principal: grant.grantee_service_principal.clone(),
+            operations: grant.operations.iter().cloned().collect(),
+            constraints: Constraints {
+                encryption_context_equals: grant.context_equals.clone(),
+                encryption_context_subset: grant.context_subset.clone(),
+                source_arn: grant.source_arn.clone(),
+            },
+        }
+    }
+
+    /// Returns the ID and the terms in a record of `CreateGrant`; `None` if a value was too long for the record.
+    fn of_record(text: &str) -> Option<(String, Self)> {
+        let record: serde_json::Value = serde_json::from_str(text).ok()?;
+        if record.pointer("/meridian/cutValues").is_some() {
+            return None;
+        }
+        let id = record.pointer("/responseElements/grantId")?.as_str()?;
+        Some((id.to_owned(), Self::deserialize(record.get("requestParameters")?).ok()?))
+    }
+}
