@@ -243,6 +243,27 @@ def no_sync_returns_a_grant_whose_equal_with_another_id_was_revoked():
 
 
 @claim
+def a_timer_returns_no_grant_whose_older_copy_or_namesake_was_revoked():
+    key = new_key()
+    first, second, third = ({"Constraints": {"EncryptionContextSubset": {"tenant": name}}} for name in "abc")
+    unnamed, named, job = grant(key, **first), grant(key, Name="fixed", **second), grant(key, **third)
+
+    # These are a copy of version 0.5, a grant of Terraform, and another job's equal grant.
+    for equal_terms in ({"Name": f"copy-of-{unnamed}"} | first, {"Name": "fixed"} | second, third):
+        admin[EU].revoke_grant(KeyId=key, GrantId=grant(key, EU, **equal_terms))
+
+    sync(key, "--from", f"{US},{AP}", "--only", "grants")
+    equal((ids(key, EU), ids(key, AP)), ({job}, {unnamed, named, job}))
+    holds("has revoked the equal grant" in merge(key, code=1), "the plan does not name the revocation")
+    equal(ids(key, EU), {job})
+
+    admin[US].revoke_grant(KeyId=key, GrantId=unnamed)
+    renewed = grant(key, EU, Name="fixed", **second)
+    merge(key)
+    all_have(key, {named, renewed, job})
+
+
+@claim
 def a_run_succeeds_while_grants_arrive_and_end():
     key = new_key()
     lasting = set()

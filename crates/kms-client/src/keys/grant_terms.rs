@@ -66,7 +66,8 @@ pub(super) fn unmatched<'a>(own: &'a [KeyGrant], others: &[KeyGrant]) -> Vec<&'a
     left
 }
 
-fn name_of_copy(grant: &KeyGrant) -> String {
+/// Returns the name that version 0.5 gave to the copies of a grant.
+pub(super) fn name_of_copy(grant: &KeyGrant) -> String {
     if grant.name.is_empty() { format!("{COPY_OF}{}", grant.grant_id) } else { grant.name.clone() }
 }
 

@@ -222,7 +222,7 @@ impl Options {
         self.remove || self.merges_by_id()
     }
 
-    /// Returns whether only IDs identify grants. Equal grants of two jobs must not end or withhold each other.
+    /// Returns whether equal grants count as different ones. Those of two jobs must not end or withhold each other.
     const fn merges_by_id(&self) -> bool {
         self.revocations || !self.further_sources.is_empty()
     }

@@ -51,13 +51,7 @@ impl GrantPlanner<'_> {
             wanted = lacking;
         }
 
-        let maybe_revoked = &self.known.of(to).maybe_revoked;
-        for grant in wanted.extract_if(.., |grant| maybe_revoked.contains(&grant.grant_id)) {
-            let reason = format!("{to} has revoked a grant whose terms are unknown, and may be equal.");
-            let remedy = format!("If the access is intended, create the grant in {to}, or add --revocations.");
-            draft.failures.push(format!("Not copied: the grant to {}. {reason} {remedy}", describe(&grant)));
-            uncopied.push(grant);
-        }
+        uncopied.append(&mut self.withhold_doubtful(to, &mut wanted, draft));
 
         let count = counted(wanted.len(), "grant");
         if !wanted.is_empty() && self.known.of(to).is_earlier_version {
@@ -99,7 +93,7 @@ impl GrantPlanner<'_> {
             } else if let Some(equal) = self.known.of(to).revoked_equals.get(&grant.grant_id) {
                 let reason =
                     format!("{to} has revoked the equal grant {equal}. Revoke it in {from} too, or create a new one.");
-                draft.notes.push(format!("Not copied: the grant to {}. {reason}", describe(&grant)));
+                self.add_gap(format!("Not copied: the grant to {}. {reason}", describe(&grant)), draft);
                 dropped.push(grant);
             } else {
                 wanted.push(grant);
@@ -116,6 +110,29 @@ impl GrantPlanner<'_> {
                 .push(format!("Not copied: {count} that {from} has as copies with other IDs than their originals."));
         }
         (wanted, [dropped, older_copies].concat())
+    }
+
+    /// Takes those grants from `wanted` that are older than a revocation with unknown terms, and returns them.
+    ///
+    /// A run that merges by ID only reports the doubt. It lasts as long as the tombstone, and would stop a timer for a year.
+    fn withhold_doubtful(&self, to: &str, wanted: &mut Vec<KeyGrant>, draft: &mut Draft) -> Vec<KeyGrant> {
+        let is_doubtful = |grant: &KeyGrant| self.known.of(to).maybe_revoked.contains(&grant.grant_id);
+        let reason = format!("{to} has revoked a grant whose terms are unknown, and may be equal.");
+
+        if self.options.merges_by_id() {
+            let count = wanted.iter().filter(|grant| is_doubtful(grant)).count();
+            if count > 0 {
+                draft.notes.push(format!("Not compared with every revocation: {}. {reason}", counted(count, "grant")));
+            }
+            return Vec::new();
+        }
+
+        let doubtful: Vec<KeyGrant> = wanted.extract_if(.., |grant| is_doubtful(grant)).collect();
+        let remedy = format!("If the access is intended, create the grant in {to}, or add --revocations.");
+        for grant in &doubtful {
+            draft.failures.push(format!("Not copied: the grant to {}. {reason} {remedy}", describe(grant)));
+        }
+        doubtful
     }
 
     fn remove(&self, from: &str, extra: Vec<KeyGrant>, draft: &mut Draft) {

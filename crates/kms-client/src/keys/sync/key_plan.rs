@@ -57,11 +57,15 @@ pub(super) async fn plan(client: &Client, request: &Request, replicas: &Replicas
         // A revocation in any holder prevents a copy, also in one that the request does not name.
         known = KnownGrants::read(client, &replicas.key.key_id, &answering(&holders | &targets), &ids).await;
 
-        if !options.merges_by_id()
-            && let Some(from) = sources.first()
-        {
-            for to in &targets {
-                Box::pin(revoked_equals::find(client, &replicas.key.key_id, from, to, &mut known)).await?;
+        for from in sources.iter().copied() {
+            for to in targets.iter().copied() {
+                let search = revoked_equals::find(client, options, &replicas.key.key_id, (from, to), &mut known);
+                let Err(error) = Box::pin(search).await else { continue };
+                if !options.skips_silent_regions() {
+                    return Err(error);
+                }
+                // The target gets no copies, but the revocations must still reach every Region.
+                known.failures.insert(to.to_owned(), error);
             }
         }
     }

@@ -3,13 +3,14 @@
 //!
 //! A tombstone has no terms, so they come from the record of the grant's creation in the target's audit log.
 
+use super::Options;
 use super::known_grants::KnownGrants;
 use crate::audit::{OwnLogs, Sources};
-use crate::keys::grant_terms::original_id;
+use crate::keys::grant_terms::{name_of_copy, original_id};
 use crate::{Client, ClientError, Result, access};
 use kms_audit::{Entry, Filter, WantedOutcome};
 use kms_proto::cluster::v1::{FindGrantsRequest, KeyGrant};
-use kms_types::{KeyId, RegionName};
+use kms_types::{KeyId, RegionName, Timestamp};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -18,11 +19,14 @@ use tokio::task::spawn_blocking;
 
 /// Longest search for the terms of one key's revoked grants.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+/// How much older than a grant its namesake in another Region may be. This covers one run of Terraform, and unequal clocks.
+const NAMESAKE_LEAD_MS: u64 = 15 * 60 * 1000;
 
-/// What a grant permits, in the form of its record.
+/// A grant's name and what it permits, in the form of its record.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Terms {
+    name: String,
     grantee_principal: String,
     grantee_service_principal: String,
     operations: BTreeSet<String>,
@@ -38,8 +42,25 @@ struct Constraints {
 }
 
 /// Adds to `known` what the Region `to` has revoked since `from` created the grants that it lacks.
-pub(super) async fn find(client: &Client, key_id: &str, from: &str, to: &str, known: &mut KnownGrants) -> Result<()> {
-    let lacking = lacking(known, from, to);
+///
+/// A run that merges by ID compares names too, because equal grants of two jobs must not withhold each other. Within one
+/// Region, AWS also takes equal grants of the same name for one.
+pub(super) async fn find(
+    client: &Client,
+    options: &Options,
+    key_id: &str,
+    (from, to): (&str, &str),
+    known: &mut KnownGrants,
+) -> Result<()> {
+    let needs_same_name = options.merges_by_id();
+    let compared = |terms: Terms| if needs_same_name { terms } else { Terms { name: String::new(), ..terms } };
+
+    let mut lacking = lacking(known, from, to);
+    if needs_same_name {
+        // The target has given this access again, as Terraform does after a revocation by hand.
+        let renewed: BTreeSet<Terms> = known.of(to).present.values().map(Terms::of).collect();
+        lacking.retain(|(grant, _)| !renewed.contains(&Terms::of(grant)));
+    }
     let Some(since_ms) = lacking.iter().map(|(_, created_at_ms)| *created_at_ms).min() else { return Ok(()) };
 
     let region = client.known(to)?;
@@ -56,16 +77,18 @@ pub(super) async fn find(client: &Client, key_id: &str, from: &str, to: &str, kn
         return Ok(());
     }
 
+    // Without this bound, each run of a timer would search the whole log.
+    let recorded_from = needs_same_name.then(|| Timestamp::from_millis(since_ms.saturating_sub(NAMESAKE_LEAD_MS)));
     let users: BTreeSet<String> = access::user_arns(client, &region).await?.into_values().collect();
     let mut latest = BTreeMap::<Terms, (u64, String)>::new();
-    for (id, terms) in recorded_terms(client, region, key_id, unknown.clone()).await? {
+    for (id, terms) in recorded_terms(client, region, key_id, recorded_from, unknown.clone()).await? {
         // The record may have the former name of a renamed user.
         if !terms.grantee_principal.contains(":user/") || users.contains(&terms.grantee_principal) {
             unknown.remove(&id);
         }
 
         let revocation = (revocations.revoked_at_ms.get(&id).copied().unwrap_or_default(), id);
-        let other = latest.entry(terms).or_default();
+        let other = latest.entry(compared(terms)).or_default();
         if revocation > *other {
             *other = revocation;
         }
@@ -76,7 +99,7 @@ pub(super) async fn find(client: &Client, key_id: &str, from: &str, to: &str, kn
     let mut maybe_revoked = BTreeSet::new();
     for (grant, created_at_ms) in lacking {
         // A grant that is younger than the revocation gives the access again on purpose.
-        if let Some((revoked_at_ms, id)) = latest.get(&Terms::of(grant))
+        if let Some((revoked_at_ms, id)) = latest.get(&compared(Terms::of(grant)))
             && *revoked_at_ms >= created_at_ms
         {
             revoked_equals.insert(grant.grant_id.clone(), id.clone());
@@ -86,8 +109,8 @@ pub(super) async fn find(client: &Client, key_id: &str, from: &str, to: &str, kn
     }
 
     let target = known.regions.entry(to.to_owned()).or_default();
-    target.revoked_equals = revoked_equals;
-    target.maybe_revoked = maybe_revoked;
+    target.revoked_equals.append(&mut revoked_equals);
+    target.maybe_revoked.append(&mut maybe_revoked);
     Ok(())
 }
 
@@ -105,11 +128,12 @@ fn lacking<'a>(known: &'a KnownGrants, from: &str, to: &str) -> Vec<(&'a KeyGran
     lacking.map(|grant| (grant, created_at_ms(grant))).collect()
 }
 
-/// Searches a Region's audit log for the terms of some grants. Leaves out those that it does not find in time.
+/// Searches a Region's audit log from a time on for the terms of some grants. Leaves out those that it does not find in time.
 async fn recorded_terms(
     client: &Client,
     region: RegionName,
     key_id: &str,
+    from: Option<Timestamp>,
     mut wanted: BTreeSet<String>,
 ) -> Result<Vec<(String, Terms)>> {
     let sources = Sources {
@@ -122,13 +146,14 @@ async fn recorded_terms(
         key: Some(KeyId::parse(key_id).map_err(ClientError::caused_by)?),
         operation: Some("CreateGrant".to_owned()),
         outcome: Some(WantedOutcome::Success),
+        from,
         ..Filter::default()
     };
 
     let search = move || {
         let deadline = Instant::now() + SEARCH_TIMEOUT;
         let mut terms = Vec::new();
-        let Some(history) = sources.histories(Some(region.as_str()), None)?.logs.pop() else { return Ok(terms) };
+        let Some(history) = sources.histories(Some(region.as_str()), from)?.logs.pop() else { return Ok(terms) };
 
         for entry in history.read(&filter, None) {
             if let Entry::Page(page) = entry? {
@@ -147,6 +172,7 @@ async fn recorded_terms(
 impl Terms {
     fn of(grant: &KeyGrant) -> Self {
         Self {
+            name: name_of_copy(grant),
             grantee_principal: grant.grantee_principal.clone(),
             grantee_service_principal: grant.grantee_service_principal.clone(),
             operations: grant.operations.iter().cloned().collect(),

@@ -114,6 +114,22 @@ fn an_older_copy_is_not_copied_back_and_ends_with_its_original() {
 }
 
 #[test]
+fn a_revoked_equal_withholds_a_grant_and_fails_a_run_with_revocations() {
+    let mut known = holding("12", "");
+    region(&mut known, "eu").revoked_equals.insert(id('1'), id('9'));
+    assert_eq!(plan(&plain(), &known, "Enabled"), ("eu+2".to_owned(), 0));
+    assert_eq!(plan(&revocations(), &known, "Enabled"), ("eu+2".to_owned(), 1));
+}
+
+#[test]
+fn a_revocation_with_unknown_terms_stops_a_plain_sync_but_no_timer() {
+    let mut known = holding("1", "");
+    region(&mut known, "eu").maybe_revoked.insert(id('1'));
+    assert_eq!(plan(&plain(), &known, "Enabled"), (String::new(), 1));
+    assert_eq!(plan(&revocations(), &known, "Enabled"), ("eu+1".to_owned(), 0));
+}
+
+#[test]
 fn an_earlier_node_gets_no_copy() {
     let mut known = holding("1", "");
     region(&mut known, "eu").is_earlier_version = true;
