@@ -168,7 +168,10 @@ fn leads_to(source: &Source, branch: &Branch, sources: &[Source]) -> bool {
 
     let runs = extents().flat_map(|it| &it.runs).map(|run| (run.before.sequence, run.first_time));
     let notes = extents().flat_map(|it| &it.removed).map(|removed| (removed.last.sequence, removed.latest()));
-    let Some((_, next_time)) = runs.chain(notes).filter(|(sequence, _)| *sequence >= end).min() else { return false };
+    // A log whose last pieces were deleted has only its head file to show how it continues.
+    let stored = extents().filter_map(|it| it.stored).map(|(head, day)| (head.sequence, day.end()));
+    let next = runs.chain(notes).chain(stored).filter(|(sequence, _)| *sequence >= end).min();
+    let Some((_, next_time)) = next else { return false };
 
     let mut losses = sources.iter().flat_map(|source| &source.extent.losses);
     end_time <= next_time && !losses.any(|loss| (end_time..=next_time).contains(&loss.time))

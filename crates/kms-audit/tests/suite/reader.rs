@@ -145,6 +145,20 @@ fn searches_and_tails_name_a_record_that_was_deleted_or_edited_to_miss_the_filte
     }
 }
 
+#[test]
+fn a_log_without_pieces_lacks_only_the_records_that_its_mirror_lacks() {
+    let split = Split::of(&[Round { records: 1, is_mirrored: true, archive: None, restarts: false }]);
+    let pieces = split.pieces();
+    let [own, mirrored] = pieces.as_slice() else { panic!("the log and its mirror have one piece each") };
+    own.folder.remove(&own.name).unwrap();
+
+    let (lines, gaps) = read(&catalogue(Some(&split.node), &split.roots()));
+    let yielded: BTreeSet<u64> = lines.iter().map(|line| sequence(line)).collect();
+    let named: BTreeSet<u64> = gaps.iter().flat_map(|gap| gap.records.first..=gap.records.last).collect();
+    assert_eq!(yielded, mirrored.records);
+    assert_eq!(named, &own.records - &mirrored.records);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
     #[test]
