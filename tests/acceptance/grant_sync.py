@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from botocore.config import Config
@@ -235,7 +236,7 @@ def no_sync_returns_a_grant_whose_equal_with_another_id_was_revoked():
     sync(key, "--from", US)
     equal(ids(key, EU), {unrelated, renewed})
 
-    (archive := Path(cluster.work.name, "archive")).mkdir()
+    (archive := Path(cluster.work.name, "archive")).mkdir(exist_ok=True)
     cluster.run("audit", "archive", f"--to={archive}", "--keep-days=0", f"--region={EU}")
     later = grant(key)
     holds("whose terms are unknown" in sync(key, "--from", US, code=1), "the plan does not name the doubt")
@@ -261,6 +262,39 @@ def a_timer_returns_no_grant_whose_older_copy_or_namesake_was_revoked():
     renewed = grant(key, EU, Name="fixed", **second)
     merge(key)
     all_have(key, {named, renewed, job})
+
+
+@claim
+def a_timer_withholds_a_grant_if_the_record_of_a_revoked_copy_has_left_the_log():
+    key = new_key()
+    older = grant(key)
+    admin[EU].revoke_grant(KeyId=key, GrantId=grant(key, EU, Name=f"copy-of-{older}"))
+    (archive := Path(cluster.work.name, "archive")).mkdir(exist_ok=True)
+    cluster.run("audit", "archive", f"--to={archive}", "--keep-days=0", f"--region={EU}")
+
+    sync(key, "--from", f"{US},{AP}", "--only", "grants", code=1)
+    holds("whose terms are unknown" in merge(key, code=1), "the plan does not name the doubt")
+    refused("AccessDeniedException", None, client("tenant", EU).encrypt, KeyId=key, Plaintext=b"x")
+
+    replacement = grant(key)
+    admin[US].revoke_grant(KeyId=key, GrantId=older)
+    merge(key)
+    all_have(key, {replacement})
+
+
+@claim
+def a_timer_compares_a_grant_with_every_revocation_of_a_busy_key():
+    key = new_key()
+    withheld, sound = grant(key), grant(key, Operations=["Decrypt"])
+
+    # A node lists revocations by their IDs, and at most 1,000 in one answer.
+    copy = choosing(client("timer", EU), "f" * 64).create_grant(**terms(key, Name=f"copy-of-{withheld}"))["GrantId"]
+    admin[EU].revoke_grant(KeyId=key, GrantId=copy)
+    with ThreadPoolExecutor(8) as jobs:
+        list(jobs.map(lambda _: admin[EU].revoke_grant(KeyId=key, GrantId=grant(key, EU)), range(1_010)))
+
+    holds(f"has revoked the equal grant {copy}" in merge(key, code=1), "the plan does not name the revocation")
+    equal(ids(key, EU), {sound})
 
 
 @claim

@@ -6,15 +6,17 @@ use kms_core::regional::Removal;
 use kms_types::{GrantId, KeyId, Timestamp};
 
 /// Most pages of tombstones that one listing reads. A key can have millions.
-const REVOCATION_PAGES_MAX: usize = 10;
+const REVOCATION_PAGES_MAX: usize = 100;
+/// A listing with this many revocations reads no further page.
+const REVOCATIONS_LISTED: usize = 500;
 
 /// The grants of a key that callers have revoked or retired.
 #[derive(Debug, Default)]
 pub struct RevokedGrants {
     /// Each with the time of that request.
     pub listed: Vec<(GrantId, Timestamp)>,
-    /// Whether the key may have further ones.
-    pub has_more: bool,
+    /// The ID after which the next listing begins; `None` if this one is the last.
+    pub next_after: Option<GrantId>,
 }
 
 /// What a Region knows about a grant ID.
@@ -68,31 +70,38 @@ impl Service {
         })
     }
 
-    /// Lists a key's revocations since a time, with bounded work.
+    /// Lists a key's revocations since a time, in the order of their IDs and with bounded work.
     ///
     /// # Errors
     /// Fails if the store does.
-    pub fn grants_revoked_since(&self, key_id: &KeyId, since: Timestamp) -> Result<RevokedGrants, KmsError> {
-        let mut revoked = RevokedGrants::default();
-        let mut after = Removal::Grant(*key_id, GrantId::from_bytes([0; 32]));
+    pub fn grants_revoked_since(
+        &self,
+        key_id: &KeyId,
+        since: Timestamp,
+        after: Option<GrantId>,
+    ) -> Result<RevokedGrants, KmsError> {
+        let mut listed = Vec::new();
+        let mut after = after.unwrap_or(GrantId::from_bytes([0; 32]));
 
         for _ in 0..REVOCATION_PAGES_MAX {
-            let page = self.revoked_grants(Some(&after))?;
+            let page = self.revoked_grants(Some(&Removal::Grant(*key_id, after)))?;
             if page.is_empty() {
-                return Ok(revoked);
+                return Ok(RevokedGrants { listed, next_after: None });
             }
             for (removal, stamp) in page {
-                let grant_id = match removal {
+                after = match removal {
                     Removal::Grant(of_key, grant_id) if of_key == *key_id => grant_id,
-                    _ => return Ok(revoked),
+                    _ => return Ok(RevokedGrants { listed, next_after: None }),
                 };
                 if stamp.is_of_request() && stamp.time() >= since {
-                    revoked.listed.push((grant_id, stamp.time()));
+                    listed.push((after, stamp.time()));
                 }
-                after = removal;
+            }
+            if listed.len() >= REVOCATIONS_LISTED {
+                break;
             }
         }
-        Ok(RevokedGrants { has_more: true, ..revoked })
+        Ok(RevokedGrants { listed, next_after: Some(after) })
     }
 
     /// Returns at most `limit` grants of a key as ListGrants does.

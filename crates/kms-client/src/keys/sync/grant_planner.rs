@@ -113,22 +113,12 @@ impl GrantPlanner<'_> {
     }
 
     /// Takes those grants from `wanted` that are older than a revocation with unknown terms, and returns them.
-    ///
-    /// A run that merges by ID only reports the doubt. It lasts as long as the tombstone, and would stop a timer for a year.
     fn withhold_doubtful(&self, to: &str, wanted: &mut Vec<KeyGrant>, draft: &mut Draft) -> Vec<KeyGrant> {
-        let is_doubtful = |grant: &KeyGrant| self.known.of(to).maybe_revoked.contains(&grant.grant_id);
+        let is_doubtful = |grant: &mut KeyGrant| self.known.of(to).maybe_revoked.contains(&grant.grant_id);
+        let doubtful: Vec<KeyGrant> = wanted.extract_if(.., is_doubtful).collect();
+
         let reason = format!("{to} has revoked a grant whose terms are unknown, and may be equal.");
-
-        if self.options.merges_by_id() {
-            let count = wanted.iter().filter(|grant| is_doubtful(grant)).count();
-            if count > 0 {
-                draft.notes.push(format!("Not compared with every revocation: {}. {reason}", counted(count, "grant")));
-            }
-            return Vec::new();
-        }
-
-        let doubtful: Vec<KeyGrant> = wanted.extract_if(.., |grant| is_doubtful(grant)).collect();
-        let remedy = format!("If the access is intended, create the grant in {to}, or add --revocations.");
+        let remedy = "If the access is intended, create a new grant in its place, and then revoke this one.";
         for grant in &doubtful {
             draft.failures.push(format!("Not copied: the grant to {}. {reason} {remedy}", describe(grant)));
         }

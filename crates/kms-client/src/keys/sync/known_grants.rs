@@ -157,7 +157,7 @@ async fn find(
     ids: &[String],
 ) -> Result<Option<FindGrantsResponse>> {
     let grant_ids = ids.iter().take(IDS_PER_REQUEST).cloned().collect();
-    let request = FindGrantsRequest { key_id: key_id.to_owned(), grant_ids, revoked_since_ms: None };
+    let request = FindGrantsRequest { key_id: key_id.to_owned(), grant_ids, ..FindGrantsRequest::default() };
     let mut inspection = client.inspection(region)?;
 
     let call = async {

@@ -19,8 +19,8 @@ use tokio::task::spawn_blocking;
 
 /// Longest search for the terms of one key's revoked grants.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// How much older than a grant its namesake in another Region may be. This covers one run of Terraform, and unequal clocks.
-const NAMESAKE_LEAD_MS: u64 = 15 * 60 * 1000;
+/// The search begins this long before the newest grant, and reads older records only for the terms that it still lacks.
+const RECENT_MS: u64 = 15 * 60 * 1000;
 
 /// A grant's name and what it permits, in the form of its record.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -61,49 +61,44 @@ pub(super) async fn find(
         let renewed: BTreeSet<Terms> = known.of(to).present.values().map(Terms::of).collect();
         lacking.retain(|(grant, _)| !renewed.contains(&Terms::of(grant)));
     }
-    let Some(since_ms) = lacking.iter().map(|(_, created_at_ms)| *created_at_ms).min() else { return Ok(()) };
-
-    let region = client.known(to)?;
-    let request =
-        FindGrantsRequest { key_id: key_id.to_owned(), grant_ids: Vec::new(), revoked_since_ms: Some(since_ms) };
-    let revocations = client.ask(&region, client.inspection(&region)?.find_grants(request)).await?;
+    let times = || lacking.iter().map(|(_, created_at_ms)| *created_at_ms);
+    let Some((oldest_ms, newest_ms)) = times().min().zip(times().max()) else { return Ok(()) };
 
     // If the source knows a revoked ID, the revocation concerns that grant and no other.
-    let mut unknown: BTreeSet<String> = revocations.revoked_at_ms.keys().cloned().collect();
-    let shared = KnownGrants::read_all(client, key_id, &BTreeSet::from([from]), &unknown).await?;
-    unknown.retain(|id| !shared.of(from).present.contains_key(id) && !shared.of(from).revoked.contains(id));
-
-    if unknown.is_empty() && !revocations.has_more_revocations {
+    let region = client.known(to)?;
+    let mut unknown = revocations(client, &region, key_id, oldest_ms).await?;
+    let ids = unknown.keys().cloned().collect();
+    let shared = KnownGrants::read_all(client, key_id, &BTreeSet::from([from]), &ids).await?;
+    unknown.retain(|id, _| !shared.of(from).present.contains_key(id) && !shared.of(from).revoked.contains(id));
+    if unknown.is_empty() {
         return Ok(());
     }
 
-    // Without this bound, each run of a timer would search the whole log.
-    let recorded_from = needs_same_name.then(|| Timestamp::from_millis(since_ms.saturating_sub(NAMESAKE_LEAD_MS)));
     let users: BTreeSet<String> = access::user_arns(client, &region).await?.into_values().collect();
+    let recent = Timestamp::from_millis(newest_ms.saturating_sub(RECENT_MS));
     let mut latest = BTreeMap::<Terms, (u64, String)>::new();
-    for (id, terms) in recorded_terms(client, region, key_id, recorded_from, unknown.clone()).await? {
-        // The record may have the former name of a renamed user.
-        if !terms.grantee_principal.contains(":user/") || users.contains(&terms.grantee_principal) {
-            unknown.remove(&id);
-        }
+    for (id, terms) in recorded_terms(client, region, key_id, recent, unknown.keys().cloned().collect()).await? {
+        let revocation = (unknown.remove(&id).unwrap_or_default(), id);
 
-        let revocation = (revocations.revoked_at_ms.get(&id).copied().unwrap_or_default(), id);
+        // The record may have the former name of a renamed user.
+        let is_former_name = terms.grantee_principal.contains(":user/") && !users.contains(&terms.grantee_principal);
+        let terms = if is_former_name { terms.for_any_grantee() } else { terms };
         let other = latest.entry(compared(terms)).or_default();
         if revocation > *other {
             *other = revocation;
         }
     }
 
-    let last_unknown_ms = unknown.iter().filter_map(|id| revocations.revoked_at_ms.get(id).copied()).max();
+    let last_unknown_ms = unknown.into_values().max();
     let mut revoked_equals = BTreeMap::new();
     let mut maybe_revoked = BTreeSet::new();
     for (grant, created_at_ms) in lacking {
         // A grant that is younger than the revocation gives the access again on purpose.
-        if let Some((revoked_at_ms, id)) = latest.get(&compared(Terms::of(grant)))
-            && *revoked_at_ms >= created_at_ms
-        {
+        let revoked_later = |terms: Terms| latest.get(&compared(terms)).filter(|(at_ms, _)| *at_ms >= created_at_ms);
+        if let Some((_, id)) = revoked_later(Terms::of(grant)) {
             revoked_equals.insert(grant.grant_id.clone(), id.clone());
-        } else if revocations.has_more_revocations || last_unknown_ms >= Some(created_at_ms) {
+        } else if last_unknown_ms >= Some(created_at_ms) || revoked_later(Terms::of(grant).for_any_grantee()).is_some()
+        {
             maybe_revoked.insert(grant.grant_id.clone());
         }
     }
@@ -128,12 +123,33 @@ fn lacking<'a>(known: &'a KnownGrants, from: &str, to: &str) -> Vec<(&'a KeyGran
     lacking.map(|grant| (grant, created_at_ms(grant))).collect()
 }
 
-/// Searches a Region's audit log from a time on for the terms of some grants. Leaves out those that it does not find in time.
+/// Returns the grants that a Region has revoked since a time, each with the time of its revocation.
+async fn revocations(
+    client: &Client,
+    region: &RegionName,
+    key_id: &str,
+    since_ms: u64,
+) -> Result<BTreeMap<String, u64>> {
+    let mut all = BTreeMap::new();
+    let mut request =
+        FindGrantsRequest { key_id: key_id.to_owned(), revoked_since_ms: Some(since_ms), ..Default::default() };
+    loop {
+        let page = client.ask(region, client.inspection(region)?.find_grants(request.clone())).await?;
+        all.extend(page.revoked_at_ms);
+
+        if page.next_revoked_after_id <= request.revoked_after_id {
+            return Ok(all);
+        }
+        request.revoked_after_id = page.next_revoked_after_id;
+    }
+}
+
+/// Searches a Region's audit log for the terms of some grants, first from `recent` on. Leaves out those that it does not find in time.
 async fn recorded_terms(
     client: &Client,
     region: RegionName,
     key_id: &str,
-    from: Option<Timestamp>,
+    recent: Timestamp,
     mut wanted: BTreeSet<String>,
 ) -> Result<Vec<(String, Terms)>> {
     let sources = Sources {
@@ -146,22 +162,24 @@ async fn recorded_terms(
         key: Some(KeyId::parse(key_id).map_err(ClientError::caused_by)?),
         operation: Some("CreateGrant".to_owned()),
         outcome: Some(WantedOutcome::Success),
-        from,
         ..Filter::default()
     };
 
     let search = move || {
         let deadline = Instant::now() + SEARCH_TIMEOUT;
         let mut terms = Vec::new();
-        let Some(history) = sources.histories(Some(region.as_str()), from)?.logs.pop() else { return Ok(terms) };
 
-        for entry in history.read(&filter, None) {
-            if let Entry::Page(page) = entry? {
-                let created = page.found.iter().filter_map(|found| Terms::of_record(&found.text));
-                terms.extend(created.filter(|(id, _)| wanted.remove(id)));
-            }
-            if wanted.is_empty() || Instant::now() >= deadline {
-                break;
+        for (from, to) in [(Some(recent), None), (None, Some(recent))] {
+            let Some(history) = sources.histories(Some(region.as_str()), from)?.logs.pop() else { continue };
+            let filter = Filter { from, to, ..filter.clone() };
+            for entry in history.read(&filter, None) {
+                if let Entry::Page(page) = entry? {
+                    let created = page.found.iter().filter_map(|found| Terms::of_record(&found.text));
+                    terms.extend(created.filter(|(id, _)| wanted.remove(id)));
+                }
+                if wanted.is_empty() || Instant::now() >= deadline {
+                    return Ok(terms);
+                }
             }
         }
         Ok(terms)
@@ -182,6 +200,10 @@ impl Terms {
                 source_arn: grant.source_arn.clone(),
             },
         }
+    }
+
+    fn for_any_grantee(self) -> Self {
+        Self { grantee_principal: String::new(), ..self }
     }
 
     /// Returns the ID and the terms in a record of `CreateGrant`; `None` if a value was too long for the record.

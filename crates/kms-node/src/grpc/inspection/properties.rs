@@ -90,9 +90,10 @@ pub(super) fn find_grants(
     let key_id = KeyId::parse(&request.key_id).map_err(invalid)?;
     let mut page = pb::FindGrantsResponse::default();
     if let Some(since) = request.revoked_since_ms.map(Timestamp::from_millis) {
-        let revoked = handles.service.grants_revoked_since(&key_id, since).map_err(|error| from_kms(&error))?;
+        let after = request.revoked_after_id.as_deref().map(GrantId::parse).transpose().map_err(invalid)?;
+        let revoked = handles.service.grants_revoked_since(&key_id, since, after).map_err(|error| from_kms(&error))?;
         page.revoked_at_ms = revoked.listed.iter().map(|(grant_id, at)| (grant_id.to_string(), at.millis())).collect();
-        page.has_more_revocations = revoked.has_more;
+        page.next_revoked_after_id = revoked.next_after.map(|grant_id| grant_id.to_string());
     }
 
     let mut bytes = 0;

@@ -5154,6 +5154,9 @@ pub struct FindGrantsRequest {
     /// Also list the grants of the key that callers have revoked or retired since this time.
     #[prost(uint64, optional, tag = "3")]
     pub revoked_since_ms: ::core::option::Option<u64>,
+    /// Continue that list after this ID.
+    #[prost(string, optional, tag = "4")]
+    pub revoked_after_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// An ID that was answered and is in no list is unknown to the Region.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5175,9 +5178,9 @@ pub struct FindGrantsResponse {
     /// The revocations that `revoked_since_ms` asks for, by ID.
     #[prost(btree_map = "string, uint64", tag = "6")]
     pub revoked_at_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
-    /// Whether the key has too many revocations to list them all.
-    #[prost(bool, tag = "7")]
-    pub has_more_revocations: bool,
+    /// The `revoked_after_id` for the rest of that list; absent if it is complete.
+    #[prost(string, optional, tag = "8")]
+    pub next_revoked_after_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListKeyAccessRequest {

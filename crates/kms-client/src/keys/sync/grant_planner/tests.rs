@@ -122,11 +122,11 @@ fn a_revoked_equal_withholds_a_grant_and_fails_a_run_with_revocations() {
 }
 
 #[test]
-fn a_revocation_with_unknown_terms_stops_a_plain_sync_but_no_timer() {
+fn a_revocation_with_unknown_terms_withholds_a_grant_and_fails_every_run() {
     let mut known = holding("1", "");
     region(&mut known, "eu").maybe_revoked.insert(id('1'));
     assert_eq!(plan(&plain(), &known, "Enabled"), (String::new(), 1));
-    assert_eq!(plan(&revocations(), &known, "Enabled"), ("eu+1".to_owned(), 0));
+    assert_eq!(plan(&revocations(), &known, "Enabled"), (String::new(), 1));
 }
 
 #[test]
