@@ -112,7 +112,8 @@ pub(super) async fn found_cluster(inner: Arc<Inner>, mut remembered: Vec<Member>
         if founders_are_empty && others_are_empty && are_empty(&inner, founders, true).await {
             return initialise(&inner, founders).await;
         }
-        if !others_are_empty && !inner.founding.exists() && !std::mem::replace(&mut has_warned, true) {
+        let awaits_remembered = !remembered.is_empty() && !others_are_empty;
+        if awaits_remembered && !inner.founding.exists() && !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(
                 file = ?inner.config.members_file,
                 "this node's store is empty, and it waits for the members of its cluster that this file names. If the \

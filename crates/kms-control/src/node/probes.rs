@@ -25,6 +25,8 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// Probes of an idle cluster are about this many times further apart. The interval must stay shorter than the time for
 /// which a member counts as connected after its last probe.
 const IDLE_FACTOR: u32 = 3;
+/// Time for a member's first answer. The nodes of a new cluster never start at the same instant.
+const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Time between two log lines about a member that stays unreachable.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -189,6 +191,11 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
             let now = if answer.is_ok() { 0 } else { count.saturating_add(1) };
             std::mem::replace(count, now) != now
         });
+
+        let may_be_starting = was_reachable.is_none() && problem.is_some() && since.elapsed() < FIRST_ANSWER_WITHIN;
+        if may_be_starting {
+            continue;
+        }
         if was_reachable != Some(problem.is_none()) {
             was_reachable = Some(problem.is_none());
             (since, logged) = (asked, asked);
