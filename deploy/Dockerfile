@@ -38,7 +38,7 @@ COPY --from=files /image /
 USER 65532:65532
 # The founding node keeps the members of the cluster here, for the loss of its data volume.
 ENV CACHE_DIRECTORY=/var/backups/meridian
-EXPOSE 8710 8720 8730
+EXPOSE 8700 8710 8720 8730
 HEALTHCHECK --interval=5s --timeout=5s --start-period=1m CMD ["/usr/bin/meridian", "health"]
 ENTRYPOINT ["/usr/bin/meridian"]
 CMD ["node", "--config", "/etc/meridian/node.toml"]

@@ -1,4 +1,4 @@
-"""A job that encrypts five records, and ends. With --flawed it skips a record after an error, without a retry."""
+"""A job that encrypts five records, and ends. With --flawed it skips a record after an error, and exits with code 1."""
 
 import sys
 from functools import partial
@@ -11,3 +11,5 @@ tally = Tally()
 
 for number in range(5):
     tally.attempt(partial(kms.call, "encrypt", KeyId="alias/app", Plaintext=f"record {number}"))
+
+sys.exit(1 if tally.lost else 0)

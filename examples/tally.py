@@ -10,7 +10,7 @@ from regions import ERRORS
 
 
 class Tally:
-    """Prints its counts at the exit. The exit code stays 0, so the judge gets no hint."""
+    """Prints its counts at the exit. It answers SIGTERM with the exit code 0, so the judge gets no hint."""
 
     def __init__(self) -> None:
         self.served = 0

@@ -147,7 +147,7 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
 ];
 
 /// Libraries that only these crates may import, including their tests.
-const OWNERS: [(&str, &[&str]); 23] = [
+const OWNERS: [(&str, &[&str]); 24] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
     ("rustls", &["kms-aws-client", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
@@ -199,6 +199,7 @@ const OWNERS: [(&str, &[&str]); 23] = [
         ],
     ),
     ("serde-saphyr", &["kms-dev"]),
+    ("nix", &["kms-dev"]),
     ("flate2", &["kms-audit"]),
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),

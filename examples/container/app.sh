@@ -13,7 +13,7 @@ control() {
 }
 
 control begin '{"fault": "kill", "region": "us-east-1"}'
-encrypt us-east-1
+encrypt us-east-1 || echo 'us-east-1: no answer'
 encrypt eu-west-1
 control reset '{}'
 encrypt us-east-1

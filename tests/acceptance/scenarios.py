@@ -49,7 +49,7 @@ def passes_every_scenario(*arguments: str) -> None:
 def plain_program_fails_the_outage() -> None:
     report = with_files_of_page().judge("region-outage", "--", "python", "plain.py")
     equal((report["verdict"], report["regions_used"]), ("Failed", ["us-east-1"]))
-    holds(report["retries"] > 0, "boto3 retries the error of a dead Region")
+    holds(report["retries"] > 0, "boto3 retries the closed connection of a dead Region")
 
 
 def sleeping_program_is_not_proven() -> None:

@@ -49,10 +49,11 @@ while True:
 ROLE_SEED = 'key = [{aliases = ["alias/app"]}]\nrole = [{name = "billing"}]'
 # Its role may decrypt by a grant, which exists in the Regions of the arguments.
 GRANTEE = """
-import sys, time, boto3
+import os, sys, time, boto3
 
 role = "arn:aws:iam::111122223333:role/billing"
-encrypted = boto3.client("kms").encrypt(KeyId="alias/app", Plaintext=b"x")
+administrator = boto3.client("kms")
+encrypted = administrator.encrypt(KeyId="alias/app", Plaintext=b"x")
 for region in sys.argv[1:]:
     key = encrypted["KeyId"].split("/")[1]
     boto3.client("kms", region).create_grant(KeyId=key, GranteePrincipal=role, Operations=["Decrypt"])
@@ -61,11 +62,40 @@ kms = boto3.Session(session["AccessKeyId"], session["SecretAccessKey"], session[
 
 while True:
     try:
-        kms.decrypt(CiphertextBlob=encrypted["CiphertextBlob"])
+        kms.decrypt(CiphertextBlob=administrator.encrypt(KeyId="alias/app", Plaintext=os.urandom(8))["CiphertextBlob"])
         print("The program served 1 and lost 0.", flush=True)
     except kms.exceptions.ClientError:
         print("The program served 0 and lost 1.", flush=True)
     time.sleep(0.2)
+"""
+# It calls through AWS_ENDPOINT_URL, and its argument names what it does besides its work.
+CONSUMER = """
+import os, sys, threading, time, boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError, ClientError
+
+once = Config(retries={"total_max_attempts": 1})
+home, other = (boto3.client("kms", region, config=once) for region in ("us-east-1", "eu-west-1"))
+handled = ClientError if sys.argv[1] == "expects an answer" else BotoCoreError
+
+def work():
+    while True:
+        request = {"KeyId": "alias/app", "Plaintext": os.urandom(8)}
+        try:
+            home.encrypt(**request)
+        except handled:
+            other.encrypt(**request)
+            assert sys.argv[1] != "dies after a failover"
+        time.sleep(0.2)
+
+threading.Thread(target=work, daemon=True).start()
+while True:
+    time.sleep(1)
+    if sys.argv[1] == "checks its Region":
+        try:
+            home.describe_key(KeyId="alias/app")
+        except BotoCoreError:
+            pass
 """
 
 
@@ -75,14 +105,14 @@ def commands_of_examples() -> dict[str, list[str]]:
     return {line.rpartition("/")[2]: shlex.split(line)[3:] for line in block.splitlines()}
 
 
-def agrees(report: dict[str, Any], is_flawed: bool) -> None:
+def agrees(report: dict[str, Any], is_flawed: bool, verdict_of_loss: str = "Failed") -> None:
     counts = re.findall(r"The program served \d+ and lost (\d+)\.", report["printed"])
     lost = sum(map(int, counts))
     holds(counts and (lost > 0) == is_flawed, f"only a flawed program loses work: {report['printed']}")
-    equal(report["verdict"], "Failed" if lost else "Passed", str(report["expectations"]))
+    equal(report["verdict"], verdict_of_loss if lost else "Passed", str(report["expectations"]))
 
     # Around SIGTERM, a program that still fails can lose a few more requests, which are not judged.
-    judged = report["probe"]["failed"] if report["probe"] else report["lost_requests"]
+    judged = report["probe"]["failed"] if report["probe"] else report["lost_requests"] + report["doubtful_requests"]
     holds(judged <= lost <= judged + 3, f"the program counts {lost} losses, and the report {judged}")
 
 
@@ -100,7 +130,7 @@ def example(binary: Path, name: str, is_flawed: bool) -> None:
 
 def first_command_of_readme(binary: Path) -> None:
     line = blocks(ROOT / "README.md", "sh")[0].splitlines()[1]
-    agrees(Shell(binary).judge(*shlex.split(line, comments=True)[3:]), is_flawed=False)
+    agrees(Shell(binary).judge(*shlex.split(line)[3:]), is_flawed=False)
 
 
 def restart(binary: Path, name: str, verdict: str) -> None:
@@ -117,7 +147,8 @@ def grpc_client(binary: Path, is_flawed: bool) -> None:
 
     regions = ["US_EAST_1"] if is_flawed else ["US_EAST_1", "EU_WEST_1"]
     report = shell.judge("mine.toml", "--setup", setup, "--", "python", "client.py", *regions)
-    agrees(report, is_flawed)
+    # These faults are so short that a later call may have repeated a lost one with other content.
+    agrees(report, is_flawed, "Not proven")
     equal([(use["caller"], use["key"]) for use in report["uses"]], [("principal meridian", "alias/app")])
     for code in ("RESOURCE_EXHAUSTED", "DEADLINE_EXCEEDED", "UNAVAILABLE"):
         holds(code in report["printed"], f"the client has seen {code}")
@@ -134,12 +165,24 @@ def grantee_behind_agent(binary: Path, is_flawed: bool) -> None:
         equal(found, ["role/billing", "alias/app", "eu-west-1 refuses the call with AccessDeniedException."])
 
 
+def consumer(binary: Path, habit: str, verdict: str, finding: str) -> None:
+    report = Shell(binary, {"client.py": CONSUMER}).judge("region-outage", "--", "python", "client.py", habit)
+    equal(report["verdict"], verdict, str(report["expectations"]))
+    holds(finding in report["expectations"][1]["finding"], str(report["expectations"]))
+
+
 def checks(binary: Path) -> dict[str, Callable[[], None]]:
     found = {
         "the README's first command": partial(first_command_of_readme, binary),
         "a restart of the service": partial(restart, binary, "service.py", "Passed"),
         "a restart empties the cache": partial(restart, binary, "cache.py", "Failed"),
     }
+    for habit, verdict, finding in [
+        ("expects an answer", "Failed", "It lost 1 of"),
+        ("dies after a failover", "Not proven", "may have stopped working"),
+        ("checks its Region", "Not proven", "health checks"),
+    ]:
+        found[f"a consumer that {habit}"] = partial(consumer, binary, habit, verdict, finding)
     for form, is_flawed in [("sound", False), ("flawed", True)]:
         found[f"a {form} gRPC client"] = partial(grpc_client, binary, is_flawed)
         found[f"a {form} grantee"] = partial(grantee_behind_agent, binary, is_flawed)

@@ -88,7 +88,7 @@ async fn the_keys_of_local_kms_keep_their_public_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_installation_takes_neither_chosen_material_nor_a_short_secret() {
+async fn an_installation_takes_neither_chosen_material_nor_the_credentials_of_emulators() {
     let mut cluster = Installed::make(&[US], &[]);
     cluster.serve_http();
     cluster.start_all().await;
@@ -100,15 +100,23 @@ async fn an_installation_takes_neither_chosen_material_nor_a_short_secret() {
     let installed = keys::material(&cluster.kms(US), &key_id).await;
     assert_eq!(refused(create("A".repeat(400)).await).code, "ValidationException");
 
+    let mut with_token = cluster.request(US, "ListKeys", &json!({}));
+    assert_eq!(with_token.send(&cluster.api(US)).await.status, 200);
+    with_token.headers.push(("x-amz-security-token".to_owned(), "testing".to_owned()));
+    assert_eq!(with_token.send(&cluster.api(US)).await.status, 400);
+
     let (development, _files) =
         with_seed("keys.toml", &format!("[[key]]\nid = '{key_id}'\nmaterial = '{MATERIAL}'"), &[]);
     assert_ne!(keys::material(&development.kms(US), &key_id).await, installed);
 
     let [file, config] = ["principals.toml", "node.toml"].map(|name| cluster.directory().join(US).join(name));
-    let short = std::fs::read_to_string(&file).unwrap().replace(&cluster.administrator(US).secret_key, "test");
+    let administrator = cluster.administrator(US);
+    let short = std::fs::read_to_string(&file).unwrap().replace(&administrator.secret_key, "test");
+    let short = short.replace(&format!("access_key = \"{}\"", administrator.access_key), "access_key = \"q\"");
     std::fs::write(file, short).unwrap();
     let checked = cli::run(&["node", "--check", "--config", config.to_str().unwrap()]);
     assert!(checked.code == 64 && checked.stderr.contains("at least 8 characters"), "{checked:?}");
+    assert!(checked.stderr.contains("3 to 128 characters"), "{checked:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

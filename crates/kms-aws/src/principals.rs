@@ -49,6 +49,7 @@ pub struct Principals {
     sessions: Option<SessionCache>,
     token_issuers: ArcSwap<TokenIssuers>,
     issuer_keys: OnceLock<Weak<dyn IssuerKeys>>,
+    ignores_stray_tokens: bool,
 }
 
 /// The access key may be valid, but this Region's data about it is too old.
@@ -60,6 +61,13 @@ impl Principals {
     #[must_use]
     pub fn with_directory(self, sessions: Arc<Sessions>) -> Self {
         Self { sessions: Some(SessionCache::new(sessions)), ..self }
+    }
+
+    /// Lets a long-term access key work beside any session token, as test suites for emulators send one. This is for
+    /// development clusters. The signature is still verified.
+    #[must_use]
+    pub fn ignoring_stray_tokens(self) -> Self {
+        Self { ignores_stray_tokens: true, ..self }
     }
 
     /// Returns the sessions; `None` without a directory.
@@ -74,7 +82,14 @@ impl Principals {
     pub fn new(principals: impl IntoIterator<Item = Principal>) -> Result<Self, DuplicateAccessKey> {
         let bootstrap = ArcSwap::from_pointee(entries(principals)?);
         let (directory, token_issuers) = (DirectoryEntries::new(), ArcSwap::default());
-        Ok(Self { bootstrap, directory, sessions: None, token_issuers, issuer_keys: OnceLock::new() })
+        Ok(Self {
+            bootstrap,
+            directory,
+            sessions: None,
+            token_issuers,
+            issuer_keys: OnceLock::new(),
+            ignores_stray_tokens: false,
+        })
     }
 
     /// Returns the identity providers whose tokens are accepted.
@@ -160,6 +175,12 @@ impl Principals {
         token: &str,
         now: Timestamp,
     ) -> Result<Arc<Entry>, SessionFault> {
+        if self.ignores_stray_tokens
+            && let Some(entry) = self.find(access_key).or(Err(SessionFault::Unconfirmed))?
+        {
+            return Ok(entry);
+        }
+
         let sessions = self.sessions.as_ref().filter(|_| !self.is_bootstrap(access_key));
         sessions.ok_or(SessionFault::Invalid)?.find(access_key, token, now)
     }

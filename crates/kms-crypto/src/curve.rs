@@ -47,6 +47,11 @@ impl Curve {
         algorithm.oid == EC_PUBLIC_KEY && algorithm.parameters_oid() == Ok(self.oid)
     }
 
+    /// Returns the algorithm identifier that names this curve.
+    pub(crate) fn identifier(&self) -> AlgorithmIdentifierRef<'_> {
+        AlgorithmIdentifierRef { oid: EC_PUBLIC_KEY, parameters: Some((&self.oid).into()) }
+    }
+
     /// Returns bytes of a scalar.
     pub(crate) const fn scalar_bytes(&self) -> usize {
         self.order.len()

@@ -51,7 +51,7 @@ pub use grant_token::{grant_token_epoch, new_grant_token, open_grant_token};
 pub use import_token::{ImportParameters, ImportToken, OpenedImportToken, import_token_epoch, new_import_token};
 pub use kept_keys::{KeptFor, KeptKeys, kept_salt, keys_fingerprint};
 pub use mac_key::MacKey;
-pub use material::{KeyMaterial, WrapContext};
+pub use material::{KeyMaterial, MaterialTextError, WrapContext};
 pub use message_cipher::MessageCipher;
 pub use passphrase::PassphraseParams;
 pub use recipient_key::RecipientKey;

@@ -2,6 +2,9 @@
 
 mod form;
 mod import;
+mod text;
+
+pub use text::MaterialTextError;
 
 use self::form::Form;
 use crate::kdf::derive;

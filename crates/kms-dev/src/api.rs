@@ -1,7 +1,8 @@
-//! Signed calls of the KMS and STS APIs, through the front door of a development cluster.
+//! Signed calls of the KMS and STS APIs, to the front door or the nodes of a development cluster.
 
 use crate::http_client::Http;
 use crate::runtime_file::RuntimeFile;
+use crate::supervisor::Route;
 use anyhow::Context as _;
 use bytes::Bytes;
 use http::{Request, request};
@@ -22,6 +23,8 @@ pub(crate) struct Api {
     http: Http,
     /// URL of the front door.
     url: String,
+    /// The nodes that are called in place of the front door.
+    nodes: Vec<Route>,
     user_agent: &'static str,
     credentials: Credentials,
 }
@@ -44,13 +47,12 @@ impl Api {
         let secret_access_key = Zeroizing::new(principal.secret_key.expose().to_owned());
         let credentials = Credentials { access_key_id: principal.access_key, secret_access_key, session_token: None };
         let http = Http::new(cluster.has_tls().then_some(&cluster.ca))?;
-        Ok(Self { http, url: cluster.front_door.clone(), user_agent, credentials })
+        Ok(Self { http, url: cluster.front_door.clone(), nodes: Vec::new(), user_agent, credentials })
     }
 
-    /// Sends the calls to one node instead, so that no fault for clients strikes them.
-    pub(crate) fn at_node(self, address: std::net::SocketAddr) -> Self {
-        let scheme = self.url.split(':').next().unwrap_or_default();
-        Self { url: format!("{scheme}://{address}"), ..self }
+    /// Sends the calls for these Regions to their nodes instead, so that no door holds or strikes them.
+    pub(crate) fn at_nodes(self, nodes: &[Route]) -> Self {
+        Self { nodes: nodes.to_vec(), ..self }
     }
 
     /// Calls an operation of KMS.
@@ -58,7 +60,8 @@ impl Api {
     /// # Errors
     /// Fails with a [`Refusal`] for a status of 4xx, and with another error when the Region is unavailable.
     pub(crate) async fn kms(&self, region: &str, operation: &str, body: &Value) -> anyhow::Result<Value> {
-        let request = Request::post(&self.url)
+        let request = self
+            .post(region)
             .header("content-type", "application/x-amz-json-1.1")
             .header("x-amz-target", format!("TrentService.{operation}"));
         let signed = match self.credentials.session_token {
@@ -73,7 +76,8 @@ impl Api {
     /// # Errors
     /// Fails like [`Self::kms`].
     pub(crate) async fn assume_role(&self, region: &str, role: &str, session: &str) -> anyhow::Result<Self> {
-        let request = Request::post(&self.url)
+        let request = self
+            .post(region)
             .header("content-type", "application/x-www-form-urlencoded")
             .header("accept", "application/json");
         let form = format!("Action=AssumeRole&Version=2011-06-15&RoleArn={role}&RoleSessionName={session}");
@@ -86,7 +90,20 @@ impl Api {
             secret_access_key: Zeroizing::new(text("SecretAccessKey")?),
             session_token: Some(Zeroizing::new(text("SessionToken")?)),
         };
-        Ok(Self { http: self.http.clone(), url: self.url.clone(), user_agent: self.user_agent, credentials })
+        Ok(Self {
+            http: self.http.clone(),
+            url: self.url.clone(),
+            nodes: self.nodes.clone(),
+            user_agent: self.user_agent,
+            credentials,
+        })
+    }
+
+    fn post(&self, region: &str) -> request::Builder {
+        let (scheme, front_door) = self.url.split_once("://").unwrap_or_default();
+        let node = self.nodes.iter().find(|node| node.region.as_str() == region);
+        let host = node.map_or_else(|| front_door.to_owned(), |node| node.api.to_string());
+        Request::post(format!("{scheme}://{host}")).header("host", host)
     }
 
     fn signer(&self, region: &str) -> anyhow::Result<Signer> {
@@ -96,7 +113,6 @@ impl Api {
 
     async fn send(&self, mut signer: Signer, request: request::Builder, body: String) -> anyhow::Result<Value> {
         let mut request = request
-            .header("host", self.url.rsplit('/').next().unwrap_or_default())
             .header("user-agent", self.user_agent)
             .header("x-amz-date", amz_date(jiff::Timestamp::now()))
             .body(Bytes::from(body))?;

@@ -3,6 +3,7 @@
 use super::marker::{self, MARKER, Marker};
 use crate::partition::partition_for;
 use crate::principals::Principals;
+use crate::temporary::{self, Temporary};
 use anyhow::Context as _;
 use kms_core::control::RegionRole;
 use kms_files::files;
@@ -29,7 +30,7 @@ const LOG_BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct DataDir {
     root: PathBuf,
-    temporary: bool,
+    temporary: Option<Temporary>,
     cluster_id: ClusterId,
     partition: Partition,
     members: Vec<DevMember>,
@@ -58,16 +59,22 @@ impl DataDir {
     /// # Errors
     /// Fails with a sentence for people when the directory belongs to something else, to other Regions, or is in use.
     pub(crate) fn open(path: Option<&Path>, wanted: Option<&[RegionName]>) -> anyhow::Result<Self> {
-        let (root, temporary) = match path {
-            Some(path) => (std::path::absolute(path)?, false),
-            None => (std::env::temp_dir().join(format!("meridian-dev-{}", uuid::Uuid::new_v4().simple())), true),
-        };
         // Checked before anything is created. An existing cluster has its partition.
         let default = || DEFAULT_REGIONS.iter().filter_map(|region| RegionName::parse(region).ok()).collect();
         let regions = wanted.map_or_else(default, <[RegionName]>::to_vec);
-        let partition = if root.join(MARKER).exists() { Partition::default() } else { partition_for(&regions)? };
+        let exists = path.is_some_and(|path| path.join(MARKER).exists());
+        let partition = if exists { Partition::default() } else { partition_for(&regions)? };
+
+        let (root, temporary) = match path {
+            Some(path) => (std::path::absolute(path)?, None),
+            None => Temporary::create(&std::env::temp_dir()).map(|new| (new.path().to_owned(), Some(new)))?,
+        };
         files::create_private_directory(&root).with_context(|| format!("cannot create {}", root.display()))?;
         let (lock, marker) = marker::open(&root, &regions, partition)?;
+        if temporary.is_none() {
+            temporary::keep(&root)?;
+        }
+
         marker.check_regions(&root, wanted)?;
         let partition = match marker.partition.as_deref() {
             Some(name) => Partition::parse(name).with_context(|| format!("{} names no partition of AWS", MARKER))?,
@@ -213,11 +220,7 @@ impl DataDir {
 
     /// Removes the directory if it is a temporary one.
     pub(crate) fn close(self) -> anyhow::Result<()> {
-        if self.temporary {
-            let removed = std::fs::remove_dir_all(&self.root);
-            removed.with_context(|| format!("cannot remove {}", self.root.display()))?;
-        }
-        Ok(())
+        self.temporary.map_or(Ok(()), Temporary::remove)
     }
 
     /// Creates what is not there yet. A crash in between leaves a directory that the next start completes.
@@ -295,7 +298,7 @@ fn issue_missing(directory: &Path, name: &str, issue: impl FnOnce() -> Result<Is
     Ok(())
 }
 
-fn remove_if_present(path: &Path) -> io::Result<()> {
+pub(crate) fn remove_if_present(path: &Path) -> io::Result<()> {
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),

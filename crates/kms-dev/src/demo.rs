@@ -17,6 +17,8 @@ use tokio::time::MissedTickBehavior;
 const INTERVAL: Duration = Duration::from_millis(400);
 /// Longest wait for one Region, before the next one is called.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// What the application calls itself.
+pub(crate) const USER_AGENT: &str = "meridian-demo";
 /// The application's role.
 pub const ROLE: &str = "Shop";
 /// The role of a second application, which would stop with its Region.
@@ -55,7 +57,7 @@ pub fn seed() -> anyhow::Result<Seed> {
 /// # Errors
 /// Fails when the principals file cannot be read.
 pub fn application(cluster: &RuntimeFile) -> anyhow::Result<BoxFuture<'static, ()>> {
-    let (administrator, principal) = (Api::of_administrator(cluster, "meridian-demo")?, cluster.first_principal()?);
+    let (administrator, principal) = (Api::of_administrator(cluster, USER_AGENT)?, cluster.first_principal()?);
     let role = format!("arn:{}:iam::{}:role/{ROLE}", principal.partition, principal.account);
     Ok(async move {
         let shop = futures::future::join_all(REGIONS.map(|home| instance(&administrator, &role, home).boxed()));

@@ -13,13 +13,13 @@ mod hints;
 use super::chaos_socket::Call;
 use super::http_client::Http;
 use super::record::{Leg, aws};
-use super::scope;
 use super::supervisor::{ProcessState, Route};
 use super::traffic::{Effect, SILENCE_MAX, Traffic};
+use super::{demo, scope};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hints::Hints;
-use http::header::{HOST, HeaderValue};
+use http::header::{HOST, HeaderValue, USER_AGENT};
 use http::request::Parts;
 use http::{Request, Response, Uri, Version};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
@@ -28,10 +28,11 @@ use kms_aws::WireError;
 use kms_http::{HeaderNames, Socket};
 use kms_node::listen::{self, Guarded, ListenerLimits, Timeouts, Usage};
 use kms_service::RequestId;
-use kms_types::RegionName;
+use kms_types::{KmsOperation, RegionName};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -99,6 +100,11 @@ pub(crate) struct Routes {
     pub(crate) hints: Hints,
     /// The agent to which the front door sends its calls.
     agent: OnceLock<SocketAddr>,
+    /// Whether the front door closes the connection for a dead Region, where it otherwise answers with status 503.
+    has_real_outages: bool,
+    /// Cancelled when the Regions serve and have the whole seed. Calls wait until then.
+    has_started: CancellationToken,
+    has_kms_call: AtomicBool,
     /// Where requests for faults go. Set when the cluster is ready.
     control: OnceLock<mpsc::Sender<Call>>,
 }
@@ -112,6 +118,7 @@ impl Doors {
         regions: watch::Receiver<Vec<Route>>,
         traffic: Arc<Traffic>,
         tls: Option<Tls<'_>>,
+        has_real_outages: bool,
         note: fn(String),
     ) -> anyhow::Result<Self> {
         let routes = Routes {
@@ -121,6 +128,9 @@ impl Doors {
             tls: tls.map(|tls| kms_tls::api_server_config(tls.certificate, tls.key, None)).transpose()?,
             hints: Hints::new(note, tls.is_some()),
             agent: OnceLock::new(),
+            has_real_outages,
+            has_started: CancellationToken::new(),
+            has_kms_call: AtomicBool::new(false),
             control: OnceLock::new(),
         };
         Ok(Self { routes: Arc::new(routes), open: BTreeMap::new() })
@@ -201,6 +211,16 @@ impl Routes {
         Ok(address)
     }
 
+    /// Passes calls on from now on, including those that have waited for the start.
+    pub(crate) fn admit_calls(&self) {
+        self.has_started.cancel();
+    }
+
+    /// Returns whether a program has called KMS.
+    pub(crate) fn has_kms_call(&self) -> bool {
+        self.has_kms_call.load(Ordering::Relaxed)
+    }
+
     /// Sends the calls at the front door through an agent from now on.
     pub(crate) fn put_in_front(&self, agent: SocketAddr) {
         self.agent.get_or_init(|| agent);
@@ -248,6 +268,14 @@ impl Routes {
             ));
         }
 
+        if timeout(ANSWER_TIMEOUT, self.has_started.cancelled()).await.is_err() {
+            return Some(refusal(&head, WireError::RegionUnavailable("The cluster is starting.".to_owned())));
+        }
+        let is_of_demo = head.headers.get(USER_AGENT).is_some_and(|agent| agent == demo::USER_AGENT);
+        if !aws::is_check(&head) && !is_of_demo && KmsOperation::parse(aws::operation_of(&head, &body)).is_some() {
+            self.has_kms_call.store(true, Ordering::Relaxed);
+        }
+
         let through_agent = self.agent.get().filter(|_| matches!(door, Door::Front)).map(|agent| Door::Agent(*agent));
         let answer = self.pass_on(through_agent.as_ref().unwrap_or(door), &mut head, body.clone()).await?;
         self.hints.look_at(&head, &body, &answer, &self.regions.borrow());
@@ -258,7 +286,7 @@ impl Routes {
     async fn pass_on(&self, door: &Door, head: &mut Parts, body: Bytes) -> Option<Response<Bytes>> {
         let Some(route) = self.choose(door, head) else {
             let error = WireError::RegionUnavailable("No Region is running.".to_owned());
-            return matches!(door, Door::Front).then(|| refusal(head, error));
+            return self.answers_for_regions(door).then(|| refusal(head, error));
         };
 
         let record = &self.traffic.record;
@@ -292,8 +320,13 @@ impl Routes {
         answer
     }
 
-    /// Sends a request to its Region. If that is down or silent, a Region's own door behaves like the Region, and the
-    /// front door like a load balancer.
+    /// Returns whether a door reports a dead or silent Region with status 503, as a load balancer does. Any other door behaves
+    /// like the Region itself.
+    const fn answers_for_regions(&self, door: &Door) -> bool {
+        matches!(door, Door::Front) && !self.has_real_outages
+    }
+
+    /// Sends a request to its Region.
     async fn forward(
         &self,
         door: &Door,
@@ -306,7 +339,7 @@ impl Routes {
             return Some(refusal(head, WireError::MalformedHttpRequest));
         };
         let response = self.client.exchange(Request::from_parts(readdressed, body));
-        if !matches!(door, Door::Front) {
+        if !self.answers_for_regions(door) {
             return timeout(SILENCE_MAX, response).await.ok()?.ok();
         }
         let problem = match state {

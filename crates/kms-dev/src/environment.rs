@@ -43,6 +43,8 @@ const CREDENTIAL_VARIABLES: [&str; 4] = [
 ];
 const CREDENTIAL_KEYS: [&str; 6] =
     ["aws_access_key_id", "credential_process", "role_arn", "sso_session", "sso_start_url", "login_session"];
+/// The variable with the path of the cluster's seed, or no text. Only a command that the cluster runs for has it.
+const SEED_VARIABLE: &str = "MERIDIAN_DEV_SEED";
 
 /// What the person who runs a program has chosen.
 #[derive(Clone, Copy, Debug, Default)]
@@ -77,6 +79,15 @@ impl Environment {
         environment.add_region(cluster, choices)?;
         environment.add_cluster(cluster, base_port);
         Ok(environment)
+    }
+
+    /// Marks this as the environment of the cluster's own command. The pytest plugin then always uses that cluster, and
+    /// compares the seed with its project's.
+    #[must_use]
+    pub fn for_command(mut self, seed: Option<&Path>) -> Self {
+        let seed = seed.and_then(|path| std::path::absolute(path).ok()).unwrap_or_default();
+        self.put(SEED_VARIABLE, seed.display());
+        self
     }
 
     fn put(&mut self, name: &str, value: impl ToString) {

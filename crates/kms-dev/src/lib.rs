@@ -36,6 +36,8 @@ mod relay;
 mod scope;
 mod source;
 mod supervisor;
+mod temporary;
+mod terminal;
 
 #[cfg(test)]
 mod tests;
@@ -85,6 +87,8 @@ pub struct DevOptions {
     pub tls: bool,
     /// Whether the front door sends its calls through an agent.
     pub agent: bool,
+    /// Whether the front door behaves like a dead or frozen Region itself, and does not answer for it.
+    pub real_outages: bool,
     /// The Regions; `None` for those of an existing cluster, or the default.
     pub regions: Option<Vec<RegionName>>,
     /// One-way latency between Regions in milliseconds.
@@ -138,6 +142,14 @@ pub struct Running {
     routes: Arc<doors::Routes>,
 }
 
+impl Running {
+    /// Returns whether a program has called the KMS API.
+    #[must_use]
+    pub fn has_kms_call(&self) -> bool {
+        self.routes.has_kms_call()
+    }
+}
+
 /// What happens while a cluster runs.
 type Session<'a> = Box<dyn FnOnce(Running) -> LocalBoxFuture<'a, anyhow::Result<()>> + 'a>;
 
@@ -176,6 +188,7 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
     let seed = options.seed.as_ref().filter(|seed| !seed.is_applied(data.path()));
     if let Some(seed) = seed {
         seed.check(&holders)?;
+        seed.begin(data.path())?;
         seed.fix_principals(data, options.principals.is_some())?;
     }
     data.set_awaits_seed(seed.is_some())?;
@@ -192,7 +205,7 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
     let traffic = Arc::new(Traffic::default());
     let authority = data.authority();
     let tls = certificate.as_ref().map(|[certificate, key]| doors::Tls { authority: &authority, certificate, key });
-    let mut doors = Doors::new(supervisor.watch(), Arc::clone(&traffic), tls, owner.note)?;
+    let mut doors = Doors::new(supervisor.watch(), Arc::clone(&traffic), tls, options.real_outages, owner.note)?;
     let (front_door, listeners) = reservation.into_doors();
     doors.open(None, front_door)?;
     for ((region, _), listeners) in regions.iter().zip(listeners) {
@@ -213,11 +226,12 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
         let preparation = async {
             if let Some(seed) = seed {
                 running.routes.hints.look_at_policies(seed.text());
-                seed.apply(&running.cluster, &holders).await?;
+                seed.apply(&running.cluster, &holders, &running.routes.running()).await?;
             }
             if options.agent {
                 running.routes.put_in_front(running.start_agent(&mut tasks).await?);
             }
+            running.routes.admit_calls();
             if seed.is_some() {
                 release(&markers, regions.iter().filter(|(region, _)| holders.contains(region))).await?;
             }

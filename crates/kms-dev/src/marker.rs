@@ -49,14 +49,14 @@ struct MarkedMember {
     joins: bool,
 }
 
-/// Opens and locks the marker. In an empty directory, makes one for a cluster of these Regions.
+/// Opens and locks the marker. In a fresh directory, makes one for a cluster of these Regions.
 ///
 /// # Errors
 /// Fails with a sentence for people when the directory belongs to something else, or is in use.
 pub(crate) fn open(root: &Path, regions: &[RegionName], partition: Partition) -> anyhow::Result<(File, Marker)> {
     let path = root.join(MARKER);
     if !path.exists() {
-        if std::fs::read_dir(root)?.next().is_some() {
+        if !is_fresh(root)? {
             let root = root.display();
             bail!("{root} is not empty and is not a development cluster's directory; choose another --data-dir");
         }
@@ -80,6 +80,17 @@ pub(crate) fn open(root: &Path, regions: &[RegionName], partition: Partition) ->
         return Err(invalid(&path, "is of a format that this version does not know").into());
     }
     Ok((file, marker))
+}
+
+/// Returns whether a directory has only what a new volume or a placeholder brings: `lost+found`, and hidden entries such as `.gitkeep`.
+fn is_fresh(root: &Path) -> std::io::Result<bool> {
+    for entry in std::fs::read_dir(root)? {
+        let name = entry?.file_name();
+        if name != "lost+found" && !name.as_encoded_bytes().starts_with(b".") {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn invalid(path: &Path, message: &str) -> ConfigError {

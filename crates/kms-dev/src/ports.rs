@@ -49,7 +49,8 @@ pub(crate) fn region_ports(base: u16, index: usize) -> Option<RegionPorts> {
 }
 
 /// Returns a loopback address.
-pub(crate) fn loopback(port: u16) -> SocketAddr {
+#[must_use]
+pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 

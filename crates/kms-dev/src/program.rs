@@ -2,7 +2,8 @@
 
 use super::environment::Environment;
 use super::guard::Watched;
-use kms_node::hardening::with_huge_pages_of_parent;
+use super::terminal::Terminal;
+use kms_node::hardening::{with_former_descriptor_limit, with_huge_pages_of_parent};
 use rustix::process::{Pid, Signal};
 use std::ffi::OsString;
 use std::io;
@@ -13,7 +14,7 @@ use tokio::process::{Child, Command};
 
 /// Time for a program to end after SIGTERM, before it is killed.
 const GRACE: Duration = Duration::from_secs(5);
-/// Pause between two checks whether the processes of a group have ended.
+/// Pause between two checks whether the processes of a group have ended, or wait for the terminal.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
 /// How a program is started.
@@ -27,8 +28,8 @@ pub struct Launch {
     pub output: Stdio,
     /// Its standard error.
     pub errors: Stdio,
-    /// Whether it may use the terminal, which only the process group of this process can do. Otherwise it gets a
-    /// group of its own, and all processes that it starts end with it.
+    /// Whether it shares the terminal and the process group of this process. Otherwise it gets a group of its own, so that all
+    /// processes that it starts end with it, and gets the terminal when it needs it.
     pub is_interactive: bool,
 }
 
@@ -39,6 +40,7 @@ pub struct Program {
     /// Its process group, if it has its own.
     group: Option<Pid>,
     watched: Option<Watched>,
+    terminal: Option<Terminal>,
 }
 
 impl Launch {
@@ -58,10 +60,10 @@ impl Launch {
             command.process_group(0);
         }
         let cannot = |error: io::Error| io::Error::new(error.kind(), format!("cannot run {}: {error}", name.display()));
-        let child = with_huge_pages_of_parent(|| command.spawn()).map_err(cannot)?;
+        let child = with_former_descriptor_limit(|| with_huge_pages_of_parent(|| command.spawn())).map_err(cannot)?;
         let group = pid_of(&child).filter(|_| !self.is_interactive);
         let watched = group.map(Watched::group).or_else(|| pid_of(&child).map(Watched::process));
-        Ok(Program { child, group, watched })
+        Ok(Program { child, group, watched, terminal: group.and_then(Terminal::for_group) })
     }
 }
 
@@ -71,7 +73,13 @@ impl Program {
     /// # Errors
     /// Fails when the system does not report its end.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.child.wait().await
+        let Some(terminal) = &mut self.terminal else { return self.child.wait().await };
+        loop {
+            match tokio::time::timeout(POLL_PAUSE, self.child.wait()).await {
+                Ok(status) => return status,
+                Err(_still_running) => terminal.poll(),
+            }
+        }
     }
 
     /// Ends what still runs of the program: with SIGTERM, and after a while with SIGKILL. Returns how it has ended.
@@ -80,8 +88,10 @@ impl Program {
     /// As [`Self::wait`].
     pub async fn stop(&mut self) -> io::Result<ExitStatus> {
         self.signal(Signal::TERM);
+        // A stopped process gets its signals when it continues.
+        self.signal(Signal::CONT);
         let all_ended = async {
-            drop(self.child.wait().await);
+            drop(self.wait().await);
             while self.group.is_some_and(|group| rustix::process::test_kill_process_group(group).is_ok()) {
                 tokio::time::sleep(POLL_PAUSE).await;
             }
@@ -90,7 +100,9 @@ impl Program {
             self.signal(Signal::KILL);
         }
         // The system may now give the group's number to another process.
-        (self.group, self.watched) = (None, None);
+        self.group = None;
+        self.watched = None;
+        self.terminal = None;
         self.child.wait().await
     }
 

@@ -205,6 +205,15 @@ pub fn read(base: u16) -> anyhow::Result<Option<RuntimeFile>> {
     Ok(alive.then_some(contents))
 }
 
+/// Returns the base ports of this user's running clusters.
+#[must_use]
+pub fn running() -> Vec<u16> {
+    let entries = std::fs::read_dir(runtime_directory()).into_iter().flatten().flatten();
+    let base_of = |name: &str| name.strip_prefix("dev-")?.strip_suffix(".json")?.parse().ok();
+    let bases = entries.filter_map(|entry| base_of(entry.file_name().to_str()?));
+    bases.filter(|base| matches!(read(*base), Ok(Some(_)))).collect()
+}
+
 /// Checks that the directory belongs to this user. Another user's directory could direct commands to another cluster.
 fn check_directory(directory: &Path) -> anyhow::Result<()> {
     let metadata = std::fs::symlink_metadata(directory)?;

@@ -2,9 +2,11 @@
 
 mod catalogue;
 mod diagnosis;
+mod doubt;
 mod evidence;
 mod file;
 mod observed;
+mod pace;
 mod probe;
 mod refusals;
 mod report;

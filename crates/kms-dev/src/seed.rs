@@ -5,7 +5,6 @@ mod check;
 pub(crate) mod credentials;
 mod keys;
 mod local_kms;
-mod material;
 
 use crate::data_dir::DataDir;
 use crate::principals::{Principals, User};
@@ -192,6 +191,11 @@ impl Seed {
         // Earlier versions have kept the text itself.
         let applied = std::fs::read_to_string(directory.join(self.marker.0));
         applied.is_ok_and(|applied| applied == self.marker.1 || applied == self.source.text)
+    }
+
+    /// Forgets which seed the cluster has. If this one fails halfway, the former one is then applied again too.
+    pub(crate) fn begin(&self, directory: &Path) -> std::io::Result<()> {
+        crate::data_dir::remove_if_present(&directory.join(self.marker.0))
     }
 
     /// Returns whether the seed declares this user.

@@ -264,8 +264,9 @@ async fn front_door_sends_each_request_unchanged_to_its_region() {
     let (states, watched) = watch::channel(routes([ProcessState::Running, ProcessState::Running]));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let mut doors = Doors::new(watched, Arc::default(), None, drop).unwrap();
+    let mut doors = Doors::new(watched, Arc::default(), None, false, drop).unwrap();
     doors.open(None, vec![listener]).unwrap();
+    doors.routes().admit_calls();
 
     let answer = ask(address, Some("eu-west-1")).await;
     assert!(answer.contains("\r\n\r\neu\nPOST /?x=%20y HTTP/1.1\r\n"), "{answer}");
@@ -284,6 +285,25 @@ async fn front_door_sends_each_request_unchanged_to_its_region() {
     assert!(ask(address, None).await.contains("\r\n\r\neu\n"), "the first running Region");
     states.send_replace(routes([ProcessState::Left, ProcessState::Died]));
     assert!(ask(address, None).await.starts_with("HTTP/1.1 503 "));
+}
+
+#[tokio::test]
+async fn calls_wait_for_the_start_and_a_real_outage_closes_their_connections() {
+    let route = Route { region: name("us-east-1"), api: fake_region("us").await, state: ProcessState::Running };
+    let (states, watched) = watch::channel(vec![route.clone()]);
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let mut doors = Doors::new(watched, Arc::default(), None, true, drop).unwrap();
+    doors.open(None, vec![listener]).unwrap();
+
+    let mut early = Box::pin(ask(address, Some("us-east-1")));
+    tokio::time::timeout(Duration::from_millis(200), &mut early).await.unwrap_err();
+    doors.routes().admit_calls();
+    assert!(early.await.starts_with("HTTP/1.1 200 "));
+
+    // No server can listen at port 0.
+    states.send_replace(vec![Route { api: crate::ports::loopback(0), state: ProcessState::Killed, ..route }]);
+    assert_eq!([ask(address, Some("us-east-1")).await, ask(address, None).await], ["", ""]);
 }
 
 #[tokio::test]

@@ -296,8 +296,7 @@ async fn build(
         start_regional(config, region_keys, system, &published, &pending, record, failed)?;
     let registration = Registration::new(config.region.clone(), role, &signer, &keyring);
     let lease = Arc::new(kms_service::Lease::new(config.identity_lease, Arc::clone(&clock)));
-    let identity =
-        Arc::new(identities::KnownPrincipals::new(config.partition, &published, &keyring, lease, &principals)?);
+    let identity = Arc::new(identities::KnownPrincipals::new(config, &published, &keyring, lease, &principals)?);
     let (issuers, reload_faults) = configured_files::start_issuers(config, &identity.principals);
     let unacknowledged = Arc::new(Unacknowledged::new(Arc::clone(&clock)));
     let missing = Arc::new(missing_material::MissingMaterial::new(&published));
@@ -333,7 +332,7 @@ async fn build(
     let ports = ports(config, proposed, fenced, &clock, &entropy)?;
     let settings = settings(config, store.as_ref(), clock.as_ref(), attestation_roots)?;
     let service = Arc::new(Service::new(settings, published, keyring, ports));
-    service.set_request_rates(config.request_rates.in_region(&config.region));
+    settling::set_request_rates(&service, config);
     let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
     let api = make_api(config, &service, &identity, &clock, &audit, counted.clone());
     let forwarder = forwarding::Forwarder::new(config, control.clone(), dialer);

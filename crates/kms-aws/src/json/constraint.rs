@@ -48,7 +48,7 @@ pub(crate) const CUSTOM_KEY_STORE_ID: TextConstraint = length(1..=64);
 pub(super) const TAG_KEY: TextConstraint = length(1..=128);
 /// `TagValueType`.
 pub(super) const TAG_VALUE: TextConstraint = length(0..=256);
-/// The value of the tag with a key's material. An RSA key of 4,096 bits needs about 3,200 characters.
+/// The value of the tag with a key's material. The longest key, of ML-DSA-87 in PEM, needs about 6,800 characters.
 pub(super) const CHOSEN_MATERIAL: TextConstraint = TextConstraint { length: 0..=8_192, pattern: None, sensitive: true };
 /// `GrantTokenType`. Messages do not repeat it.
 pub(super) const GRANT_TOKEN: TextConstraint = TextConstraint { length: 1..=8192, pattern: None, sensitive: true };

@@ -8,7 +8,7 @@ use http::Response;
 use http::request::Parts;
 use kms_agent::OWN_SERVICES;
 use kms_aws::SignedRequest;
-use kms_types::RegionName;
+use kms_types::{Partition, RegionName};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 
@@ -16,6 +16,10 @@ use std::collections::BTreeSet;
 const HINTS_MAX: usize = 32;
 /// The codes for an unknown access key, in the JSON and in the query protocol.
 const UNKNOWN_KEY: [&str; 2] = ["UnrecognizedClientException", "InvalidClientTokenId"];
+/// Parts of AWS's messages for a date outside of the window, a scope with another Region, and a wrong signature.
+const WRONG_DATE: [&str; 2] = ["Signature expired", "Signature not yet current"];
+const WRONG_REGION: &str = "scoped to a valid region";
+const WRONG_SIGNATURE: &str = "does not match the signature you provided";
 /// Most characters of a caller's text in a hint.
 const SHOWN_MAX: usize = 40;
 
@@ -42,7 +46,13 @@ impl Hints {
             && let Some(signed) = SignedRequest::of(head)
         {
             let regions: Vec<&str> = routes.iter().map(|route| route.region.as_str()).collect();
-            let call = Refused { service: &signed.service, region: &signed.region, access_key: &signed.access_key };
+            let call = Refused {
+                service: &signed.service,
+                region: &signed.region,
+                access_key: &signed.access_key,
+                has_token: head.headers.contains_key("x-amz-security-token"),
+                is_presigned: signed.is_presigned,
+            };
             call.hint(&String::from_utf8_lossy(answer.body()), &regions).into_iter().for_each(|hint| self.show(hint));
         }
     }
@@ -64,11 +74,13 @@ impl Hints {
     }
 }
 
-/// The credential scope of a call that a Region has refused.
+/// The signature of a call that a Region has refused.
 struct Refused<'a> {
     service: &'a str,
     region: &'a str,
     access_key: &'a str,
+    has_token: bool,
+    is_presigned: bool,
 }
 
 impl Refused<'_> {
@@ -80,20 +92,57 @@ impl Refused<'_> {
                 shown(self.service)
             ));
         }
-        let is_regional = !["sts", "iam"].contains(&self.service) || answer.contains("SignatureDoesNotMatch");
-        if is_regional && !regions.contains(&self.region) && RegionName::parse(self.region).is_ok() {
-            let (region, others) = (self.region, regions.join(","));
+
+        // A presigned request expires also with a correct clock.
+        if !self.is_presigned && WRONG_DATE.iter().any(|text| answer.contains(text)) {
+            return Some(
+                "A call was signed with another time than the cluster's. If a test freezes the clock, let the SDK sign with \
+                 the real time. If the program runs on another machine, compare the clocks."
+                    .to_owned(),
+            );
+        }
+        if answer.contains(WRONG_REGION) && !regions.contains(&self.region) {
+            return Some(self.lacking_region(regions));
+        }
+
+        let access_key = shown(self.access_key);
+        if answer.contains(WRONG_SIGNATURE) {
             return Some(format!(
-                "A call was for {region}, which this cluster lacks. Add it: --regions {region},{others}"
+                "A call with the access key {access_key} had a wrong signature. Check that the program has the secret key \
+                 that this cluster has for it."
             ));
         }
-        UNKNOWN_KEY.iter().any(|code| answer.contains(code)).then(|| {
-            format!(
-                "A call had the access key {}, which this cluster does not know. To accept it, put `access_key` and \
-                 `secret_key` at the top of a --seed file, or use --principals.",
-                shown(self.access_key)
-            )
+        if !UNKNOWN_KEY.iter().any(|code| answer.contains(code)) {
+            return None;
+        }
+        Some(match (self.access_key.starts_with("ASIA"), self.has_token) {
+            (true, true) => {
+                "A call had a session that this cluster has not issued, or has ended. With --kms-only, sessions come \
+                 from the program's own STS. To get them from this cluster, set AWS_ENDPOINT_URL_STS to its endpoint."
+                    .to_owned()
+            }
+            (true, false) => format!("A call had the temporary access key {access_key} without its session token."),
+            (false, _) => format!(
+                "A call had the access key {access_key}, which is not active in this cluster. To accept it, put \
+                 `access_key` and `secret_key` at the top of a --seed file, or use --principals."
+            ),
         })
+    }
+
+    fn lacking_region(&self, regions: &[&str]) -> String {
+        let region = shown(self.region);
+        if RegionName::parse(self.region).is_err() {
+            return format!(
+                "A call was for {region}, which is no name of a Region. Use one of {}.",
+                regions.join(", ")
+            );
+        }
+
+        // The first Region stays the first, because it has the seed's single-Region keys.
+        let all = [regions, &[self.region]].concat();
+        let names: Vec<RegionName> = all.iter().filter_map(|name| RegionName::parse(name).ok()).collect();
+        let wanted = if Partition::of_regions(&names).is_some() { all.join(",") } else { region.clone() };
+        format!("A call was for {region}, which this cluster lacks. Start a new cluster with --regions {wanted}")
     }
 }
 
@@ -106,15 +155,33 @@ fn shown(text: &str) -> String {
 mod tests {
     use super::*;
 
-    #[test]
-    fn each_mismatch_names_its_option_and_an_ordinary_refusal_names_none() {
-        let hint =
-            |service, region, answer| Refused { service, region, access_key: "te\x1bst" }.hint(answer, &["us-east-1"]);
+    const CALL: Refused<'_> =
+        Refused { service: "kms", region: "us-east-1", access_key: "te\x1bst", has_token: true, is_presigned: false };
 
-        assert!(hint("s3", "us-east-1", "").unwrap().contains("--kms-only"));
-        assert!(hint("kms", "us-west-2", "").unwrap().ends_with("--regions us-west-2,us-east-1"));
-        assert!(hint("kms", "us-east-1", UNKNOWN_KEY[0]).unwrap().contains("access key te?st,"));
-        assert_eq!(hint("kms", "us-east-1", "AccessDeniedException"), None);
-        assert_eq!(hint("iam", "us-west-2", "NoSuchEntity"), None);
+    fn hint(call: &Refused<'_>, answer: &str) -> String {
+        call.hint(answer, &["us-east-1"]).unwrap_or_default()
+    }
+
+    #[test]
+    fn each_mismatch_names_its_cause() {
+        let elsewhere = Refused { region: "us-west-2", ..CALL };
+        let session = Refused { access_key: "ASIA1", ..CALL };
+
+        assert!(hint(&Refused { service: "s3", ..CALL }, "").contains("--kms-only"));
+        assert!(hint(&elsewhere, WRONG_REGION).ends_with("--regions us-east-1,us-west-2"));
+        assert!(hint(&Refused { region: "cn-north-1", ..CALL }, WRONG_REGION).ends_with("--regions cn-north-1"));
+        assert!(hint(&Refused { region: "local", ..CALL }, WRONG_REGION).contains("no name of a Region"));
+        assert!(hint(&Refused { service: "iam", ..elsewhere }, WRONG_SIGNATURE).contains("secret key"));
+        assert!(hint(&CALL, WRONG_DATE[0]).contains("clock"));
+        assert!(hint(&CALL, UNKNOWN_KEY[0]).contains("access key te?st,"));
+        assert!(hint(&session, UNKNOWN_KEY[1]).contains("has not issued"));
+        assert!(hint(&Refused { has_token: false, ..session }, UNKNOWN_KEY[0]).contains("without its session token"));
+    }
+
+    #[test]
+    fn an_ordinary_refusal_gets_no_hint() {
+        assert_eq!(hint(&CALL, "AccessDeniedException"), "");
+        assert_eq!(hint(&Refused { service: "iam", region: "us-west-2", ..CALL }, "NoSuchEntity"), "");
+        assert_eq!(hint(&Refused { is_presigned: true, ..CALL }, WRONG_DATE[0]), "");
     }
 }

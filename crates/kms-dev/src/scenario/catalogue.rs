@@ -25,8 +25,9 @@ pub(super) struct Holdings {
 impl Catalogue {
     /// Adds what the running Regions have now. For one that does not answer, its earlier lists stay.
     pub(super) async fn update(&mut self, running: &Running) -> anyhow::Result<()> {
-        for route in running.routes.running() {
-            let api = Api::of_administrator(&running.cluster, "meridian-chaos")?.at_node(route.api);
+        let nodes = running.routes.running();
+        let api = Api::of_administrator(&running.cluster, "meridian-chaos")?.at_nodes(&nodes);
+        for route in nodes {
             let region = route.region.as_str();
             let lists = async {
                 tokio::try_join!(list(&api, region, "ListKeys", "Keys"), list(&api, region, "ListAliases", "Aliases"))

@@ -68,10 +68,8 @@ pub(super) fn diagnose(request: &Request<'_>, home: &RegionName, catalogue: &Cat
         return Diagnosis::new(format!("The agent could not fail over from {region}: {error}."), repair);
     }
     if request.calls().all(|call| call.region == *region) {
-        return Diagnosis::new(
-            format!("The call failed in {region} with {error}, and went to no other Region."),
-            FAIL_OVER,
-        );
+        let sequel = if request.is_of_loop { "" } else { ", and went to no other Region" };
+        return Diagnosis::new(format!("The call failed in {region} with {error}{sequel}."), FAIL_OVER);
     }
     let repair = "Shorten the timeouts and the pauses between attempts, and try every Region that has the key.";
     Diagnosis::new(format!("The call went to other Regions, but none served it within {within}."), repair)

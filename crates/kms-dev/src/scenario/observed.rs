@@ -1,7 +1,7 @@
 //! Everything that happened in a run, as plain values. Times count from the beginning of the scenario.
 
-use super::Scenario;
 use super::catalogue::Catalogue;
+use super::{Mode, Scenario};
 use crate::record::{Call, Leg};
 use kms_drill::verdict::seconds;
 use kms_types::RegionName;
@@ -14,6 +14,7 @@ const ENDED_BY_SIGNAL: [u8; 2] = [143, 137];
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Observed {
+    pub(super) mode: Mode,
     /// In the order of their beginning.
     pub(super) calls: Vec<Call>,
     pub(super) catalogue: Catalogue,

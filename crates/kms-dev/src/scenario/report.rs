@@ -9,7 +9,7 @@ pub use directory::ReportDirectory;
 pub use summary::Summary;
 
 use super::observed::{Observed, Return};
-use super::uses::UseFigures;
+use super::uses::{UseFigures, range_in_words};
 use super::verdict::{self, Judgement};
 use super::{Scenario, Subject};
 use crate::record::Outcome;
@@ -51,7 +51,9 @@ pub struct Report {
     longest_gap_ms: u64,
     /// Requests to KMS from the first step on.
     requests: usize,
+    /// Those that are lost in every reading of the calls, and those that are lost in one.
     lost_requests: usize,
+    doubtful_requests: usize,
     uses: Vec<UseFigures>,
     probe: Option<ProbeFigures>,
     /// How often the program was started.
@@ -130,6 +132,7 @@ impl Report {
             longest_gap_ms: uses.iter().map(|usage| usage.longest_wait_ms).max().unwrap_or_default(),
             requests: uses.iter().map(|usage| usage.requests).sum(),
             lost_requests: verdict::lost(&uses),
+            doubtful_requests: verdict::doubtful(&uses),
             uses,
             probe,
             runs: seen.exits.len(),
@@ -154,10 +157,20 @@ impl Report {
         let tone = if tone_of(&self.expectations) == Tone::Broken { Tone::Broken } else { Tone::Untried };
         let alert = |usage: &UseFigures| {
             let diagnosis = usage.diagnosis.as_ref()?;
-            let lines = vec![diagnosis.cause.clone(), format!("Repair: {}", diagnosis.repair)];
+            let lines = match usage.doubt {
+                Some(doubt) if usage.lost == 0 => vec![diagnosis.cause.clone(), doubt.reading().to_owned()],
+                Some(_) | None => vec![diagnosis.cause.clone(), format!("Repair: {}", diagnosis.repair)],
+            };
             Some(Alert { tone, heading: usage.loss_in_words(), lines })
         };
-        self.uses.iter().filter_map(alert).take(LOSSES_SHOWN).collect()
+
+        // A pass has settled the doubts.
+        let unsettled = self.uses.iter().filter(|usage| usage.lost > 0 || !self.passed);
+        unsettled.filter_map(alert).take(LOSSES_SHOWN).collect()
+    }
+
+    fn lost_in_words(&self) -> String {
+        range_in_words(self.lost_requests, if self.passed { 0 } else { self.doubtful_requests })
     }
 
     /// Returns the expectations that decide against a pass: the broken ones, or else the first that was not tried.

@@ -64,6 +64,7 @@ pub async fn conduct(
     let environment = (conditions.environment)(&addresses)?;
 
     let seen = Mutex::new(Observed {
+        mode: subject.mode,
         faults: vec![None; scenario.faults.len()],
         probes: subject.probe.is_some().then(Vec::new),
         ..Observed::default()
@@ -194,6 +195,7 @@ impl Run<'_> {
     }
 
     /// Watches the program after the last step, and then until each request of the steps is served or out of time.
+    /// The same holds for the next request of a steady use, because a program may stop when its Region returns.
     async fn await_open_requests(&self) {
         let steps_ended = self.now();
         sleep(self.scenario.after).await;

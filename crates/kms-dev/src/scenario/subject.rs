@@ -31,16 +31,15 @@ pub struct Subject {
     pub probe: Option<Probe>,
     /// A line for the shell that runs first, without faults.
     pub setup: Option<String>,
-    /// Returns the standard input for a run.
-    pub input: fn() -> Stdio,
     /// Returns the standard output for a run.
     pub output: fn() -> Stdio,
 }
 
 /// How long a program runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
     /// It gets SIGTERM at the end of the scenario.
+    #[default]
     Service,
     /// It is started again and again until then.
     Repeat,
@@ -134,8 +133,8 @@ impl Runner<'_> {
     }
 
     fn start(&self, command: Vec<OsString>) -> std::io::Result<Program> {
-        let Subject { input, output, .. } = self.subject;
-        Launch { command, input: input(), output: output(), errors: Stdio::inherit(), is_interactive: false }
+        let output = (self.subject.output)();
+        Launch { command, input: Stdio::inherit(), output, errors: Stdio::inherit(), is_interactive: false }
             .start(self.environment)
     }
 

@@ -1,15 +1,17 @@
 //! Judges a program by its requests or its probe, and by its exit codes. It has no effects.
 
 use super::observed::{Exit, Observed, Probed, Return};
-use super::requests::Reading;
 use super::uses::{self, UseFigures};
-use super::{Expect, Scenario, evidence};
+use super::{Expect, Mode, Scenario, evidence};
 use crate::faults::in_words;
 use crate::record::{Leg, Outcome};
 use kms_client::text::counted;
 use kms_drill::verdict::{Promise, seconds};
 use kms_types::RegionName;
 use std::collections::BTreeSet;
+
+/// The options with which a program's own answers decide.
+const SETTLE: &str = "Judge a service with --probe, a job with --repeat, or a test suite with --wait.";
 
 /// The result of a run.
 #[derive(Clone, Debug)]
@@ -22,11 +24,11 @@ pub(super) struct Judgement {
 }
 
 pub(super) fn judge(scenario: &Scenario, seen: &Observed) -> Judgement {
-    let uses = uses::count(scenario, seen, Reading::Strict);
+    let (uses, stall) = uses::count(scenario, seen);
     let evidence = evidence::judge(scenario, seen);
     let service = match &seen.probes {
         Some(probes) => judge_probes(&scenario.expect, probes),
-        None => judge_requests(scenario, seen, &uses),
+        None => judge_requests(scenario, seen, &uses, stall.as_deref()),
     };
 
     let is_proven = evidence.kept;
@@ -37,11 +39,15 @@ pub(super) fn judge(scenario: &Scenario, seen: &Observed) -> Judgement {
     }
     expectations.push(judge_exits(&seen.exits));
 
-    Judgement { expectations, notes: notes(scenario, seen, &uses), uses }
+    Judgement { expectations, notes: notes(scenario, seen, &uses, stall.as_deref()), uses }
 }
 
 pub(super) fn lost(uses: &[UseFigures]) -> usize {
     uses.iter().map(|usage| usage.lost).sum()
+}
+
+pub(super) fn doubtful(uses: &[UseFigures]) -> usize {
+    uses.iter().map(|usage| usage.doubtful).sum()
 }
 
 /// Returns the expectation that each of these is served in time.
@@ -50,7 +56,7 @@ fn served_in_time(what: &str, expect: &Expect) -> String {
     if expect.lost_requests == 0 { promise } else { format!("{promise}, except at most {}", expect.lost_requests) }
 }
 
-fn judge_requests(scenario: &Scenario, seen: &Observed, uses: &[UseFigures]) -> Promise {
+fn judge_requests(scenario: &Scenario, seen: &Observed, uses: &[UseFigures], stall: Option<&str>) -> Promise {
     let promise = served_in_time("request", &scenario.expect);
     let allowed = scenario.expect.lost_requests;
     let requests: usize = uses.iter().map(|usage| usage.requests).sum();
@@ -58,16 +64,25 @@ fn judge_requests(scenario: &Scenario, seen: &Observed, uses: &[UseFigures]) -> 
         return Promise::not_tried(promise, "It finished no request after the first step.");
     }
 
-    let share = format!("{} of {}", lost(uses), counted(requests, "request"));
-    let is_kept = lost(uses) <= allowed;
-    if !is_kept && lost(&uses::count(scenario, seen, Reading::Lenient)) <= allowed {
-        let finding = format!("It lost {share}, unless later identical calls repeated them. Judge it with --probe.");
-        return Promise::not_tried(promise, finding);
+    let lost = lost(uses);
+    let doubtful = if seen.mode == Mode::Service { doubtful(uses) } else { 0 };
+    let finding = format!("It lost {} of {}.", uses::range_in_words(lost, doubtful), counted(requests, "request"));
+    if lost > allowed {
+        return Promise::judged(promise, false, finding);
     }
-    if is_kept && !seen.of_program().any(|call| call.has_succeeded()) {
+
+    if lost + doubtful > allowed
+        && let Some(doubt) = uses.iter().find_map(|usage| usage.doubt)
+    {
+        return Promise::not_tried(promise, format!("{finding} {} {SETTLE}", doubt.reading()));
+    }
+    if !seen.of_program().any(|call| call.has_succeeded()) {
         return Promise::not_tried(promise, "None of its calls has succeeded.");
     }
-    Promise::judged(promise, is_kept, format!("It lost {share}."))
+    match stall {
+        Some(stall) => Promise::not_tried(promise, format!("{stall} {SETTLE}")),
+        None => Promise::judged(promise, true, finding),
+    }
 }
 
 fn judge_probes(expect: &Expect, probes: &[Probed]) -> Promise {
@@ -135,21 +150,25 @@ fn judge_exits(exits: &[Exit]) -> Promise {
     Promise::judged(promise, failures.is_empty(), finding)
 }
 
-fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures]) -> Vec<String> {
+fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures], stall: Option<&str>) -> Vec<String> {
     let mut notes = Vec::new();
 
     if seen.probes.is_some() {
-        if lost(uses) > 0 {
-            let requests = counted(lost(uses), "request");
+        if lost(uses) + doubtful(uses) > 0 {
+            let number = uses::range_in_words(lost(uses), doubtful(uses));
             notes.push(format!(
-                "The program lost {requests} to KMS. Only the probe is judged, so check that it covers them."
+                "The program lost {number} of its requests to KMS. Only the probe is judged, so check that it covers them."
             ));
+        } else if let Some(stall) = stall {
+            notes.push(format!("{stall} Only the probe is judged, so check that it covers this work."));
         }
     } else {
-        if uses.iter().any(|usage| usage.identical_calls) {
-            notes.push(
-                "A loop of identical calls cannot be told from repetitions. Here such a call counts as a repetition if it \
-                 goes to another Region at once. --probe judges the program by its own answers.".to_owned());
+        if seen.mode != Mode::Service && doubtful(uses) > 0 {
+            let requests = counted(doubtful(uses), "request");
+            notes.push(format!(
+                "The calls leave {requests} in doubt, so the exit code decides. Check that the program exits with an error if it \
+                 has lost work."
+            ));
         }
 
         let is_refused = seen.of_program().any(|call| matches!(call.outcome, Outcome::Refused(_)));
@@ -164,6 +183,8 @@ fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures]) -> Vec<Strin
         let is_killed = seen.exits.last().is_some_and(Exit::is_killed);
         if is_killed && seen.calls.last().is_some_and(|call| call.ended < scenario.first_step()) {
             notes.push("If the program works from a cache, judge it with --probe.".to_owned());
+        } else if is_killed && lost(uses) > 0 {
+            notes.push("If the program does not need the lost requests, judge it with --probe.".to_owned());
         } else if is_killed {
             notes.push("The program was stopped before it reported a result. Run a test suite with --wait.".to_owned());
         }
@@ -172,8 +193,8 @@ fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures]) -> Vec<Strin
     let at_front_door = seen.calls.iter().filter(|call| call.leg == Leg::ToFrontDoor);
     if at_front_door.map(|call| &call.region).collect::<BTreeSet<_>>().len() > 1 {
         notes.push(
-            "The program reached several Regions through AWS_ENDPOINT_URL, which never fails here. The verdict assumes an \
-             endpoint for each Region, as AWS has. It does not hold for an installation with one address."
+            "The program reached several Regions through AWS_ENDPOINT_URL, which behaves like each Region's own endpoint, as \
+             at AWS. The verdict does not hold for an installation with one address."
                 .to_owned(),
         );
     }

@@ -4,6 +4,7 @@ use super::keys::KeyMaker;
 use super::{Entity, Rule, Seed, Text, credentials, pair};
 use crate::api::{Api, Refusal};
 use crate::runtime_file::RuntimeFile;
+use crate::supervisor::Route;
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _};
 use kms_client::{Client, ClientError};
@@ -31,7 +32,14 @@ struct Operator<'a> {
 
 impl Seed {
     /// Creates everything in the account of the cluster's first principal. `regions` are those that hold keys.
-    pub(crate) async fn apply(&self, cluster: &RuntimeFile, regions: &[RegionName]) -> anyhow::Result<()> {
+    ///
+    /// It calls the `nodes` themselves, because the doors hold all calls until the seed is complete.
+    pub(crate) async fn apply(
+        &self,
+        cluster: &RuntimeFile,
+        regions: &[RegionName],
+        nodes: &[Route],
+    ) -> anyhow::Result<()> {
         let client = Client::new(cluster.for_operator()?)?;
         let region = regions.first().context("the cluster has no Region")?;
         let administrator = cluster.first_principal()?;
@@ -52,7 +60,7 @@ impl Seed {
             let request = pb::SyncRequest::default;
             persist(async || Ok(client.change(region, client.operator(region)?.sync(request())).await?)).await?;
         }
-        let api = Api::of_administrator(cluster, "meridian-seed")?;
+        let api = Api::of_administrator(cluster, "meridian-seed")?.at_nodes(nodes);
         let partition = kms_types::Partition::of_arn(&administrator.arn).unwrap_or_default();
         let maker = &KeyMaker { seed: self, api, iam: format!("arn:{partition}:iam::{}", administrator.account) };
         let create = |key| async move {

@@ -1,11 +1,13 @@
 //! Finds the mistakes in a seed before a process starts.
 
-use super::{Entity, File, Grant, Key, Placement, Seed, Text, material};
+use super::{Entity, File, Grant, Key, Placement, Seed, Text};
 use crate::principals::ACCESS_KEY;
 use crate::source::known_region;
 use kms_client::{ClientError, ErrorKind};
+use kms_crypto::KeyMaterial;
 use kms_node::config::is_access_key;
 use kms_policy::{DocumentKind, PolicyDocument};
+use kms_service::Service;
 use kms_types::{AccountId, AliasName, GrantOperation, IamName, KeyId, KeySpec, KeyUsage, RegionName};
 use std::collections::BTreeSet;
 use toml::Spanned;
@@ -80,7 +82,7 @@ impl Seed {
                 }
             };
             if !is_access_key(id.get_ref()) {
-                return Err(source.mistake(id, "an access key has 3 to 128 characters of A-Z a-z 0-9 _ -"));
+                return Err(source.mistake(id, "an access key has 1 to 128 characters of A-Z a-z 0-9 _ -"));
             }
             if !taken.insert(id.get_ref()) {
                 return Err(source.mistake(id, "another principal has this access key"));
@@ -119,8 +121,7 @@ impl Seed {
 
         if let Some(id) = &key.id {
             if !KeyId::parse(id.get_ref()).is_ok_and(|id| id.is_multi_region() == is_multi_region) {
-                let form = "an ID is a UUID, or for a multi-Region key `mrk-` and 32 hex digits, in lower case";
-                return Err(source.mistake(id, form));
+                return Err(source.mistake(id, format_args!("an ID is {}", Service::CHOSEN_ID_FORM)));
             }
             if !taken.insert(id.to_string()) {
                 return Err(source.mistake(id, "another key has this ID"));
@@ -152,7 +153,8 @@ impl Seed {
         if spec == KeySpec::SymmetricDefault && key.id.is_none() {
             return Err(source.mistake(text, "a ciphertext names its key, so fixed `material` needs a fixed `id`"));
         }
-        source.convert(text, |text| material::tag_value(spec, text)).map(drop)
+        let material = KeyMaterial::from_text(spec, text.get_ref());
+        material.map(drop).map_err(|error| source.mistake(text, format_args!("`material` {error}")))
     }
 
     /// Checks what a key has in each of its Regions.

@@ -1,11 +1,11 @@
 //! Creates a seed's keys through the AWS API. Each step skips what exists, so the next start completes an interrupted setup.
 
 use super::apply::{STEP_TIMEOUT, persist};
-use super::{Grant, Key, Placement, Seed, State, Text, material};
+use super::{Grant, Key, Placement, Seed, State, Text};
 use crate::api::{Api, Refusal};
 use anyhow::Context as _;
 use kms_service::Service;
-use kms_types::{KeySpec, RegionName};
+use kms_types::RegionName;
 use serde_json::{Value, json};
 use std::time::Duration;
 use toml::Spanned;
@@ -29,11 +29,10 @@ impl KeyMaker<'_> {
     pub(super) async fn make(&self, key: &Key, regions: &[RegionName]) -> anyhow::Result<()> {
         let (api, placement) = (&self.api, key.placement(regions));
         let home = placement.regions.first().context("the key has no Region")?;
-        let name = key.id.iter().chain(&key.aliases).next().context("the key has no name")?;
         let is_complete =
             |region, error: &_| key.in_region(region).policy.is_some() && is_refusal(error, "AccessDeniedException");
 
-        let metadata = match describe(api, home, name.get_ref()).await {
+        let metadata = match self.find(key, home).await {
             Ok(Some(metadata)) => metadata,
             Ok(None) => self.create_primary(key, &placement, home).await?,
             Err(error) if is_complete(home, &error) => return Ok(()),
@@ -77,15 +76,22 @@ impl KeyMaker<'_> {
         Ok(())
     }
 
+    /// Returns the metadata of the key that an earlier start has created. A changed seed may have added aliases to it.
+    async fn find(&self, key: &Key, home: &str) -> anyhow::Result<Option<Value>> {
+        let names = if key.id.is_some() { key.id.as_slice() } else { &key.aliases };
+        for name in names {
+            if let Some(metadata) = describe(&self.api, home, name.get_ref()).await? {
+                return Ok(Some(metadata));
+            }
+        }
+        Ok(None)
+    }
+
     /// Returns the metadata of the new key.
     async fn create_primary(&self, key: &Key, placement: &Placement, home: &str) -> anyhow::Result<Value> {
-        let spec = key.spec.as_ref().map_or(Ok(KeySpec::SymmetricDefault), |spec| KeySpec::parse(spec.get_ref()))?;
         let mut tags = tags(key);
         tags.extend(key.id.iter().map(|id| tag(Service::CHOSEN_ID_TAG, id.get_ref())));
-        if let Some(text) = &key.material {
-            let value = material::tag_value(spec, text.get_ref()).map_err(anyhow::Error::msg)?;
-            tags.push(tag(Service::CHOSEN_MATERIAL_TAG, &value));
-        }
+        tags.extend(key.material.iter().map(|text| tag(Service::CHOSEN_MATERIAL_TAG, text.get_ref())));
 
         let request = json!({
             "Description": key.description,

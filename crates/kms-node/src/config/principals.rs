@@ -21,7 +21,7 @@ pub const NO_PRINCIPALS: &str = "# A witness serves no callers. Keep secret keys
 /// One principal and its credentials.
 #[derive(Clone, Debug)]
 pub struct Principal {
-    /// Access key ID: 3 to 128 characters of `A-Z a-z 0-9 _ -`.
+    /// Access key ID: up to 128 characters of `A-Z a-z 0-9 _ -`.
     pub access_key: String,
     /// The secret with which requests are signed.
     pub secret_key: SecretAccessKey,
@@ -83,13 +83,13 @@ pub fn load_principals(path: &Path, partition: Option<Partition>) -> Result<Vec<
     parse_principals(&text, path, partition)
 }
 
-/// Like [`load_principals`], for a development cluster. Its secrets may be short, such as the `test` of emulators.
+/// Like [`load_principals`], for a development cluster. Its access keys and secrets may be short, as for emulators.
 ///
 /// # Errors
 /// As [`load_principals`].
 pub fn load_development_principals(path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
     let text = read_private_text(path).map_err(|problem| ConfigError::one(path, problem))?;
-    parse(&text, path, partition, 1)
+    parse(&text, path, partition, Shortest::IN_DEVELOPMENT)
 }
 
 impl NodeConfig {
@@ -120,14 +120,14 @@ pub fn principals_fingerprint(principals: &[Principal]) -> String {
 /// # Errors
 /// [`ConfigError`] with every mistake.
 pub fn parse_principals(text: &str, path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
-    parse(text, path, partition, SECRET_BYTES_MIN)
+    parse(text, path, partition, Shortest::IN_INSTALLATION)
 }
 
 fn parse(
     text: &str,
     path: &Path,
     partition: Option<Partition>,
-    secret_bytes_min: usize,
+    shortest: Shortest,
 ) -> Result<Vec<Principal>, ConfigError> {
     let mut problems = Vec::new();
     let sections = fields::read(text, &mut problems);
@@ -141,8 +141,7 @@ fn parse(
     for (index, section) in sections.into_iter().enumerate() {
         let key = format!("principal[{index}]");
         let line = section.line;
-        let Some(principal) =
-            Checker { partition, secret_bytes_min, key: &key, problems: &mut problems }.principal(section)
+        let Some(principal) = Checker { partition, shortest, key: &key, problems: &mut problems }.principal(section)
         else {
             continue;
         };
@@ -160,7 +159,7 @@ fn parse(
 /// Checks the fields of one section. Continues after a mistake, to report all of them.
 struct Checker<'a> {
     partition: Option<Partition>,
-    secret_bytes_min: usize,
+    shortest: Shortest,
     key: &'a str,
     problems: &'a mut Vec<Problem>,
 }
@@ -176,8 +175,10 @@ impl Checker<'_> {
             .collect();
         let boundary = section.boundary.map(|text| self.policy("boundary", text));
         let tags = self.tags(section.tags);
-        let key = "3 to 128 characters of A-Z a-z 0-9 _ -";
-        let access_key = self.required("access_key", line, section.access_key, is_access_key, key);
+        let shortest = self.shortest;
+        let form = format!("{} to 128 characters of A-Z a-z 0-9 _ -", shortest.access_key);
+        let has_form = |value: &str| is_access_key(value) && value.len() >= shortest.access_key;
+        let access_key = self.required("access_key", line, section.access_key, has_form, &form);
         // In a cluster of the default partition, principals of every one are accepted: such files exist.
         let partition = self.partition.filter(|partition| *partition != Partition::default());
         let arn = format!("an ARN such as arn:{}:iam::111122223333:user/name", partition.unwrap_or_default());
@@ -190,9 +191,9 @@ impl Checker<'_> {
             self.required("certificate", line, Some(uri), is_uri, "a URI that starts with spiffe://")
         });
         let secret_key = match section.secret_key {
-            Some(Field { value, .. }) if value.expose().len() >= self.secret_bytes_min => Some(value),
+            Some(Field { value, .. }) if value.expose().len() >= shortest.secret => Some(value),
             Some(Field { line, .. }) => {
-                self.problem("secret_key", line, format!("must have at least {} characters", self.secret_bytes_min))
+                self.problem("secret_key", line, format!("must have at least {} characters", shortest.secret))
             }
             None => self.problem("secret_key", line, "is missing"),
         };
@@ -272,13 +273,22 @@ const TAGS_MAX: usize = 50;
 const TAG_KEY_MAX: usize = 128;
 const TAG_VALUE_MAX: usize = 256;
 
-/// Shortest secret access key of an installation.
-const SECRET_BYTES_MIN: usize = 8;
+/// The fewest characters of an access key ID and of its secret.
+#[derive(Clone, Copy)]
+struct Shortest {
+    access_key: usize,
+    secret: usize,
+}
 
-/// Returns whether a principals file accepts this as an access key ID.
+impl Shortest {
+    const IN_INSTALLATION: Self = Self { access_key: 3, secret: 8 };
+    const IN_DEVELOPMENT: Self = Self { access_key: 1, secret: 1 };
+}
+
+/// Returns whether a development cluster accepts this as an access key ID.
 #[must_use]
 pub fn is_access_key(value: &str) -> bool {
-    (3..=128).contains(&value.len()) && value.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'-'))
+    (1..=128).contains(&value.len()) && value.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'-'))
 }
 
 fn is_identity_arn(value: &str) -> bool {

@@ -113,7 +113,7 @@ fn read_again(
         }
     };
     *node.process.config.lock() = Arc::new(config.clone());
-    node.service.set_request_rates(config.request_rates.in_region(&config.region));
+    super::settling::set_request_rates(&node.service, &config);
     // Connections that exist stay; the next one goes to the new address.
     for region in node.peers.addresses.configure(&config.peers) {
         tracing::info!(%region, "the address of this Region in node.toml has changed");

@@ -5,8 +5,10 @@
 //! wait for them, and no node waits for long. Its findings then show what it lacks.
 
 use super::handles::Handles;
+use crate::config::NodeConfig;
 use kms_control::Doubt;
 use kms_core::control::FormatLevel;
+use kms_service::Service;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -65,13 +67,27 @@ pub(super) async fn run(handles: Arc<Handles>, shutdown: CancellationToken) {
         }
 
         let config = Arc::clone(&handles.process.config.lock());
-        while config.is_development && config.data_dir.with_file_name(SEED_MARKER).exists() {
+        while awaits_seed(&config) {
             settling.step.send_replace(Some(SEED_STEP));
             sleep(POLL_PAUSE).await;
+        }
+        if config.is_development {
+            set_request_rates(&handles.service, &handles.process.config.lock());
         }
         settling.step.send_replace(None);
     };
     shutdown.run_until_cancelled(start).await;
+}
+
+/// Puts the rate quotas in force, unless they would throttle the seed of a development cluster.
+pub(super) fn set_request_rates(service: &Service, config: &NodeConfig) {
+    if !awaits_seed(config) {
+        service.set_request_rates(config.request_rates.in_region(&config.region));
+    }
+}
+
+fn awaits_seed(config: &NodeConfig) -> bool {
+    config.is_development && config.data_dir.with_file_name(SEED_MARKER).exists()
 }
 
 impl Handles {

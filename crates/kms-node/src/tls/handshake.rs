@@ -53,7 +53,9 @@ impl TlsListener {
 /// Returns the reason of a failed handshake, from a fixed list that does not depend on the client's data.
 fn reason(error: &io::Error) -> &'static str {
     use rustls::{CertificateError as C, Error as E};
-    let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<E>()) else { return "closed" };
+    let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref::<E>()) else {
+        return super::refusals::CLOSED;
+    };
     match error {
         E::NoCertificatesPresented => "no_certificate",
         E::InvalidCertificate(C::Expired | C::ExpiredContext { .. }) => "expired_certificate",

@@ -43,6 +43,9 @@ struct Seen {
     silent: u64,
 }
 
+/// The reason for a connection that has ended without an error of TLS.
+pub(super) const CLOSED: &str = "closed";
+
 /// What is to be logged about one more refusal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Line {
@@ -69,6 +72,10 @@ impl Refusals {
         REFUSED.with_label_values(&[listener, reason]).inc();
         let line = self.known.lock().add((peer, reason), Instant::now());
         match line {
+            // A client that has given up, or a check of the port, needs no operator.
+            Line::Refusal { silent } if reason == CLOSED => {
+                tracing::info!(%peer, listener, %error, not_logged_before = silent, "a client left during its TLS handshake");
+            }
             Line::Refusal { silent } => {
                 tracing::warn!(%peer, listener, reason, %error, not_logged_before = silent, "a TLS connection was refused");
             }

@@ -18,7 +18,7 @@ use kms_dev::{DevOptions, Owner, Running, demo, guard};
 use kms_node::config::{
     IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, parse_duration, parse_quota,
 };
-use kms_node::logging;
+use kms_node::{hardening, logging};
 use kms_types::{DayLength, RegionName};
 use std::ffi::OsString;
 use std::net::IpAddr;
@@ -71,6 +71,9 @@ pub(crate) struct DevArgs {
     /// Put `meridian agent` behind the front door, so that calls fail over between Regions.
     #[arg(long)]
     agent: bool,
+    /// Close the connection at the front door if a Region is dead, as in a real outage [default: answer with status 503].
+    #[arg(long)]
+    real_outages: bool,
     /// The Regions, at most nine [default: us-east-1,eu-west-1,ap-southeast-1, or those of the cluster in --data-dir].
     #[arg(long, value_delimiter = ',', value_name = "A,B,C", value_parser = region)]
     regions: Vec<RegionName>,
@@ -169,6 +172,7 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
         listen: args.listen,
         tls: args.tls,
         agent: args.agent,
+        real_outages: args.real_outages,
         regions: checked_regions(args.regions)?,
         latency_ms: args.latency,
         attestation_roots: args.attestation_roots,
@@ -196,11 +200,20 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
     }
     let code = with_cluster(&options, async |running: Running, shutdown| {
         let environment = args.environment.environment(&running.cluster, running.base_port)?;
+        let environment = environment.for_command(args.seed.as_deref());
         let mut tasks = JoinSet::new();
         if args.demo {
             tasks.spawn(demo::application(&running.cluster)?);
         }
-        super::program::run(args.program, &environment, &shutdown, Hangup::Passed, || ()).await
+
+        let code = super::program::run(args.program, &environment, &shutdown, Hangup::Passed, || ()).await?;
+        if args.environment.kms_only && !running.has_kms_call() {
+            output::note(
+                "Warning: the command made no KMS call to this cluster, so its keys may be in another emulator. A client with \
+                 an endpoint of its own, such as awslocal, ignores AWS_ENDPOINT_URL_KMS.",
+            );
+        }
+        Ok(code)
     })?;
     match code.ok_or_else(|| Failure::failed("interrupted before the command was started"))? {
         0 => Ok(()),
@@ -232,6 +245,7 @@ pub(super) fn with_cluster<T>(
 /// Sets this process up for development clusters, once, and does its work.
 pub(super) fn with_signals<T>(work: impl AsyncFnOnce(signals::Signals) -> anyhow::Result<T>) -> anyhow::Result<T> {
     let _log = logging::Log::start(&LogConfig { format: LogFormat::Text, filter: "warn".to_owned() }, None)?;
+    hardening::raise_descriptor_limit();
     guard::start()?;
     super::server_runtime()?.block_on(async { work(signals::listen()?).await })
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper_util::rt::TokioIo;
-use kms_dev::ports::default_base;
+use kms_dev::ports::{default_base, loopback};
 use kms_dev::runtime_file;
 use kms_node::config::{Variables, Written};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -47,19 +47,29 @@ pub(crate) struct HealthArgs {
 }
 
 pub(crate) fn run(args: &HealthArgs) -> anyhow::Result<()> {
-    let address = match args.address {
-        Some(address) => address,
-        None => {
-            let configured = Written::read(args.config.as_deref(), Variables::of_process())?.ops_listen()?;
-            // The image's health check also serves a container that runs `meridian dev`.
-            let development =
-                Some(default_base()).filter(|port| !args.live && matches!(runtime_file::read(*port), Ok(Some(_))));
-            configured.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, development.unwrap_or(DEFAULTS.ops_port))))
-        }
+    let configured = match args.address {
+        Some(address) => Some(address),
+        None => Written::read(args.config.as_deref(), Variables::of_process())?.ops_listen()?,
     };
-    let address = reachable(address);
+    let may_be_development = configured.is_none() && !args.live;
+    let clusters = if may_be_development { runtime_file::running() } else { Vec::new() };
+    let usual_port = if clusters.contains(&default_base()) { default_base() } else { DEFAULTS.ops_port };
+
     let path = if args.live { "/healthz" } else { "/readyz" };
-    let answer = super::runtime()?.block_on(async { tokio::time::timeout(args.timeout, get(address, path)).await });
+    let runtime = super::runtime()?;
+    let ask = |address| runtime.block_on(async { tokio::time::timeout(args.timeout, get(address, path)).await });
+    let mut address = configured.map_or(loopback(usual_port), reachable);
+    let mut answer = ask(address);
+
+    // The image's health check also serves a container that runs `meridian dev --port`.
+    if let (Ok(Err(_no_node)), [only]) = (&answer, clusters.as_slice())
+        && args.config.is_none()
+    {
+        output::note(format_args!("No node answers at {address}, so this is the development cluster at port {only}."));
+        address = loopback(*only);
+        answer = ask(address);
+    }
+
     match answer {
         Ok(Ok((StatusCode::OK, text))) => output::line(text),
         Ok(Ok((StatusCode::SERVICE_UNAVAILABLE, text))) => Err(Failure::failed(format!("not ready: {text}")))?,

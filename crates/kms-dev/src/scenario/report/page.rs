@@ -1,6 +1,6 @@
 //! The page of one scenario. Its first screen says who lost what, why, and what repairs it.
 
-use super::{Report, UseFigures, tone_of};
+use super::{Report, UseFigures, range_in_words, tone_of};
 use kms_client::text::{counted, grouped, time};
 use kms_drill::page::{Alert, Page, Section};
 use kms_drill::timeline::Chart;
@@ -21,7 +21,7 @@ impl Report {
                 usage.key.clone(),
                 usage.operation.to_owned(),
                 usage.requests.to_string(),
-                usage.lost.to_string(),
+                range_in_words(usage.lost, usage.doubtful),
                 length(usage.longest_wait_ms),
                 usage.diagnosis.as_ref().map(|diagnosis| diagnosis.cause.clone()).unwrap_or_default(),
             ]
@@ -83,7 +83,7 @@ impl Report {
     fn figures(&self) -> Vec<(String, String)> {
         let judged = match &self.probe {
             Some(probe) => (probe.failed.to_string(), format!("failed of {}", counted(probe.probes, "probe"))),
-            None => (self.lost_requests.to_string(), format!("lost of {}", counted(self.requests, "request"))),
+            None => (self.lost_in_words(), format!("lost of {}", counted(self.requests, "request"))),
         };
         let used = if self.regions_used.is_empty() { "none".to_owned() } else { self.regions_used.join(", ") };
         vec![

@@ -51,7 +51,7 @@ impl Summary {
         for report in &self.scenarios {
             let lost = match &report.probe {
                 Some(probe) => format!("{} of {}", probe.failed, probe.probes),
-                None => format!("{} of {}", report.lost_requests, report.requests),
+                None => format!("{} of {}", report.lost_in_words(), report.requests),
             };
             let cause = match report.uses.first().and_then(|usage| usage.diagnosis.as_ref()) {
                 Some(diagnosis) if tone_of(&report.expectations) == Tone::Broken => diagnosis.cause.clone(),

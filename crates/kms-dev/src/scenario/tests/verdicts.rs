@@ -2,6 +2,7 @@
 
 use super::{EU, KILL, US, parse};
 use crate::record::{Call, ErrorCode, Leg, Outcome, SdkMarks};
+use crate::scenario::Mode;
 use crate::scenario::catalogue::Holdings;
 use crate::scenario::observed::{Exit, Observed, Probed};
 use crate::scenario::verdict::{Judgement, judge};
@@ -35,6 +36,7 @@ fn ok(region: &str, at: u64, digest: u64) -> Call {
         usage: usage("user/orders", "alias/app", "Decrypt"),
         digest,
         context: 0,
+        has_own_data: true,
         marks: SdkMarks::default(),
         run: 1,
         began: ms(at),
@@ -53,14 +55,15 @@ fn refused(region: &str, at: u64, digest: u64, code: &str) -> Call {
     Call { outcome: Outcome::Refused(ErrorCode { code: code.to_owned(), status: Some(400) }), ..ok(region, at, digest) }
 }
 
-/// Judges a program that begins with a call of digest 0, and is stopped at 20 s. Only `alias/app` has a replica.
+/// Judges a program that begins with a call of digest 0, is watched until its last call, and is stopped at 20 s.
+/// Only `alias/app` has a replica.
 fn judged(text: &str, calls: &[Call], change: impl FnOnce(&mut Observed)) -> Judgement {
     let scenario = parse(text).unwrap();
     let mut seen = Observed {
         calls: [&[ok(US, 0, 0)], calls].concat(),
         faults: scenario.faults.iter().map(|timed| Some(timed.period())).collect(),
         exits: vec![Exit { at: ms(20_000), code: 143, is_stopped: true }],
-        ended: ms(20_000),
+        ended: calls.iter().map(|call| call.ended).max().unwrap_or_default(),
         ..Observed::default()
     };
     seen.calls.sort_by_key(|call| call.began);
@@ -83,13 +86,23 @@ fn verdict(calls: &[Call]) -> &'static str {
     judged(KILL, calls, |_| {}).expectations[1].word()
 }
 
+/// Returns the verdict on a job whose runs exit with code 0.
+fn verdict_of_job(calls: &[Call]) -> &'static str {
+    judged(KILL, calls, |seen| seen.mode = Mode::Repeat).expectations[1].word()
+}
+
+/// Returns successful calls with new contents, one for each of these times.
+fn work(region: &str, times: impl Iterator<Item = u64>) -> Vec<Call> {
+    times.map(|at| ok(region, at, at)).collect()
+}
+
 fn failover() -> [Call; 2] {
     [failed(US, 3_000, 1), ok(EU, 3_010, 1)]
 }
 
 #[test]
 fn a_program_that_fails_over_passes_unless_more_is_expected() {
-    assert_eq!(objections(KILL, &failover(), |_| {}), PASSED, "its idle time is no outage");
+    assert_eq!(objections(KILL, &failover(), |_| {}), PASSED);
 
     let strict = format!("{KILL}[expect]\nfailed_calls = 0\nretries = 0\nregions = ['us-east-1']\nreturns = true");
     assert_eq!(
@@ -110,16 +123,20 @@ fn only_the_same_request_in_time_makes_up_for_a_failed_call() {
         assert_eq!(verdict(&[first.clone(), repetition]), "kept");
     }
 
+    for other in
+        [ok(EU, 8_100, 1), Call { run: 2, ..second.clone() }, Call { leg: Leg::FromAgent(1), ..second.clone() }]
+    {
+        assert_eq!(verdict(&[first.clone(), other.clone()]), "broken", "{other:?}");
+    }
+
     for other in [
-        ok(EU, 8_100, 1),
         ok(EU, 3_010, 2),
-        Call { run: 2, ..second.clone() },
-        Call { leg: Leg::FromAgent(1), ..second.clone() },
+        ok(US, 3_010, 2),
         Call { usage: usage("user/other", "alias/app", "Decrypt"), ..second.clone() },
         Call { usage: usage("user/orders", "alias/cards", "Decrypt"), ..second.clone() },
         Call { usage: usage("user/orders", "alias/app", "Encrypt"), ..second },
     ] {
-        assert_eq!(verdict(&[first.clone(), other.clone()]), "broken", "{other:?}");
+        assert_eq!(verdict(&[first.clone(), other.clone()]), "not tried", "{other:?}");
     }
 }
 
@@ -135,13 +152,14 @@ fn a_scenario_can_allow_lost_requests() {
 fn no_worker_hides_another_one_that_hangs_or_retries() {
     for outcome in [Outcome::Succeeded, Outcome::Abandoned, Outcome::Pending] {
         let hung = Call { ended: ms(20_000), outcome, ..ok(US, 3_000, 0) };
-        assert_eq!(verdict(&[hung, ok(EU, 3_100, 0)]), "broken");
+        let calls = [hung, ok(EU, 3_100, 1)];
+        assert_eq!([verdict(&calls), verdict_of_job(&calls)], ["not tried", "broken"]);
     }
 
     let attempt = |call, is_retry| Call { marks: SdkMarks { invocation: Some(7), is_retry }, ..call };
     let retries_until =
         |at| verdict(&[attempt(failed(US, 3_000, 0), false), ok(EU, 3_100, 0), attempt(ok(US, at, 0), true)]);
-    assert_eq!([retries_until(4_000), retries_until(12_000)], ["kept", "broken"]);
+    assert_eq!([retries_until(4_000), retries_until(12_000)], ["kept", "not tried"]);
 }
 
 #[test]
@@ -151,18 +169,98 @@ fn a_program_may_ask_the_next_region_before_it_hangs_up() {
 }
 
 #[test]
-fn a_loop_of_identical_calls_passes_only_with_a_failover_for_each_failure() {
-    assert_eq!(verdict(&[failed(US, 3_000, 0), ok(US, 3_100, 0)]), "not tried");
-    assert_eq!(verdict(&[failed(US, 3_000, 0), failed(US, 7_000, 0), ok(US, 12_000, 0)]), "broken");
+fn only_an_exit_code_settles_a_loop_of_identical_calls() {
+    for region in [US, EU] {
+        let calls = [failed(US, 3_000, 0), ok(region, 3_010, 0)];
+        assert_eq!([verdict(&calls), verdict_of_job(&calls)], ["not tried", "kept"]);
+        assert!(objections(KILL, &calls, |_| {})[0].contains("--probe"));
+    }
 
-    let two_workers = [failed(US, 3_000, 0), failed(US, 3_010, 0), ok(EU, 3_020, 0), ok(EU, 3_030, 0)];
-    assert_eq!(verdict(&two_workers[..3]), "not tried");
-    assert_eq!(verdict(&two_workers), "kept");
-    assert!(judged(KILL, &two_workers, |_| {}).notes[0].contains("--probe"));
+    let refresh_of_cache = [failed(US, 3_000, 0), failed(US, 7_000, 0), ok(US, 12_000, 0)];
+    assert_eq!([verdict(&refresh_of_cache), verdict_of_job(&refresh_of_cache)], ["not tried", "broken"]);
+}
 
-    assert_eq!(verdict(&[failed(US, 3_000, 0), ok(EU, 3_105, 0)]), "not tried", "it may have dropped the record");
-    let worker_in_each_region = [ok(EU, 10, 0), ok(EU, 1_000, 0), failed(US, 3_000, 0), ok(EU, 3_010, 0)];
-    assert_eq!(verdict(&worker_in_each_region), "not tried");
+#[test]
+fn neither_a_health_check_nor_a_call_to_two_regions_fails_a_program() {
+    let check = |at| Call { usage: usage("user/orders", "alias/app", "DescribeKey"), ..failed(US, at, at) };
+    let checked = [&failover()[..], &[check(4_000), check(5_000)]].concat();
+    let to_both = [ok(US, 100, 1), ok(EU, 100, 1), ok(EU, 3_000, 2), failed(US, 3_001, 2)];
+
+    for calls in [&checked[..], &to_both] {
+        assert_eq!([verdict(calls), verdict_of_job(calls)], ["not tried", "kept"]);
+    }
+}
+
+#[test]
+fn a_loss_is_certain_if_the_request_has_failed_over_or_nothing_was_served() {
+    let refused_elsewhere = [failed(US, 3_000, 1), refused(EU, 3_010, 1, DENIED), ok(EU, 3_020, 2)];
+    assert_eq!(verdict(&refused_elsewhere), "broken");
+    assert_eq!(verdict(&[failed(US, 3_000, 1), failed(US, 11_000, 2), ok(US, 12_000, 3)]), "broken");
+}
+
+#[test]
+fn a_job_with_a_failed_call_must_be_served_as_often_as_one_without() {
+    let of_second_run = |calls: &[Call]| {
+        let second = calls.iter().map(|call| Call { run: 2, ..call.clone() });
+        verdict_of_job(&second.chain([ok(US, 100, 1)]).collect::<Vec<_>>())
+    };
+    assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(US, 3_010, 3)]), "broken");
+    assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(US, 3_010, 3), ok(US, 3_020, 4)]), "kept");
+}
+
+#[test]
+fn a_steady_use_that_falls_silent_or_collapses_proves_nothing() {
+    let before = work(US, (200..2_000).step_by(200));
+    let finding =
+        |later: Vec<Call>| objections(KILL, &[before.clone(), later].concat(), |seen| seen.ended = ms(20_000)).concat();
+    let every = |step, from, to| work(EU, (from..to).step_by(step));
+
+    assert_eq!(finding(every(200, 2_000, 20_000)), "");
+    assert_eq!(finding(every(280, 2_000, 20_000)), "", "it is a little slower");
+    assert_eq!(finding(every(200, 6_000, 20_000)), "", "it has paused within the limit");
+    for stalled in [
+        every(200, 2_000, 2_200),
+        every(200, 2_000, 13_000),
+        every(400, 2_000, 20_000),
+        [every(1, 9_000, 9_100), every(200, 9_200, 20_000)].concat(),
+    ] {
+        assert!(finding(stalled).starts_with("not tried: user/orders made far fewer Decrypt requests with alias/app"));
+    }
+
+    let exits = |seen: &mut Observed| seen.exits[0] = Exit { at: ms(3_100), code: 0, is_stopped: false };
+    assert!(objections(KILL, &[&before[..], &failover()].concat(), exits)[0].contains("ended at 3.1"));
+}
+
+#[test]
+fn a_burst_at_the_start_is_no_rate_but_a_service_must_keep_calling() {
+    let burst = work(US, 10..100);
+    let finding =
+        |later: Vec<Call>| objections(KILL, &[burst.clone(), later].concat(), |seen| seen.ended = ms(20_000)).concat();
+    assert_eq!(finding(work(EU, (3_000..20_000).step_by(4_000))), "");
+    assert!(finding(failover().into()).contains("far fewer Decrypt requests with alias/app from 3.0"));
+
+    let only_request = |seen: &mut Observed| {
+        seen.calls = failover().into();
+        seen.ended = ms(20_000);
+    };
+    assert!(objections(KILL, &[], only_request)[0].starts_with("not tried: It made no call after 3.0"));
+}
+
+#[test]
+fn a_pause_after_the_first_call_hides_no_collapse() {
+    let calls = [work(US, (1_200..2_000).step_by(100)), work(EU, (3_000..20_000).step_by(1_000))].concat();
+    assert_eq!(verdict(&calls), "not tried");
+}
+
+#[test]
+fn a_cache_allows_two_readings_of_a_repetition_and_of_a_failed_refresh() {
+    let miss = failover().map(|call| Call { has_own_data: false, ..call });
+    assert_eq!([verdict(&miss), verdict_of_job(&miss)], ["not tried", "kept"]);
+    assert_eq!(verdict(&miss[..1]), "broken");
+
+    let data_key =
+        |call| Call { usage: usage("user/orders", "alias/app", "GenerateDataKey"), has_own_data: false, ..call };
+    assert_eq!(verdict(&[data_key(ok(US, 100, 1)), data_key(failed(US, 3_000, 2))]), "not tried");
 }
 
 #[test]
@@ -295,11 +393,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn successes_of_other_requests_never_turn_a_failure_into_a_pass(
+    fn successes_of_other_requests_never_turn_a_loss_into_a_pass(
         calls in prop::collection::vec(any_call(), 1..10),
         others in prop::collection::vec(other_success(), 1..30),
     ) {
-        prop_assume!(verdict(&calls) == "broken");
+        let has_loss = judged(KILL, &calls, |_| {}).uses.iter().any(|usage| usage.lost + usage.doubtful > 0);
+        prop_assume!(has_loss);
         prop_assert_ne!(verdict(&[calls, others].concat()), "kept");
     }
 }

@@ -1,13 +1,12 @@
 //! The directory of principals in this node. It is loaded when the control log changes it.
 //! Its secrets are sealed to Regions that lack them, and its session token keys are renewed.
 
-use crate::config::{Principal, principals_fingerprint};
+use crate::config::{NodeConfig, Principal, principals_fingerprint};
 use crate::node::process::beat;
 use arc_swap::ArcSwap;
 use kms_aws::DuplicateAccessKey;
 use kms_core::control::{ControlChange, SecretId};
 use kms_service::{Identities, Identity, Keyring, PublishedState, Service, Sessions};
-use kms_types::Partition;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -80,14 +79,18 @@ impl KnownPrincipals {
     /// # Errors
     /// Fails when two principals have the same access key.
     pub(crate) fn new(
-        partition: Partition,
+        config: &NodeConfig,
         published: &Arc<PublishedState>,
         keyring: &Arc<Keyring>,
         lease: Arc<kms_service::Lease>,
         principals: &[Principal],
     ) -> Result<Self, DuplicateAccessKey> {
-        let known = kms_aws::Principals::new(signing(principals))?;
-        let identities = Arc::new(Identities::new(partition, lease));
+        let mut known = kms_aws::Principals::new(signing(principals))?;
+        if config.is_development {
+            known = known.ignoring_stray_tokens();
+        }
+
+        let identities = Arc::new(Identities::new(config.partition, lease));
         let sessions = Arc::new(Sessions::new(Arc::clone(&identities), Arc::clone(keyring)));
         let file = FilePrincipals::new(principals);
         published.set_file_principals(file.all.iter().map(AsRef::as_ref));

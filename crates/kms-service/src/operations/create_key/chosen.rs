@@ -3,31 +3,28 @@
 
 use super::CreateKeyRequest;
 use crate::{KmsError, Service};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use kms_crypto::{CryptoError, KeyMaterial};
+use kms_crypto::KeyMaterial;
 use kms_types::{KeyId, KeySpec, Origin};
-use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 /// Longest value of an ordinary tag, in characters.
 const TAG_VALUE_MAX: usize = 256;
-/// Length of the material of `SYMMETRIC_DEFAULT`.
-const SYMMETRIC_BYTES: usize = 32;
 
 impl Service {
     /// The tag whose value becomes the ID.
     pub const CHOSEN_ID_TAG: &'static str = "_custom_id_";
-    /// The tag whose value is the material, in Base64. The key does not keep this tag, and no audit record has its value.
+    /// The tag whose value is the material. The key does not keep this tag, and no audit record has its value.
     pub const CHOSEN_MATERIAL_TAG: &'static str = "_custom_key_material_";
+
+    /// What a chosen ID looks like. Callers name a key in lower case, as at AWS.
+    pub const CHOSEN_ID_FORM: &'static str =
+        "a UUID, or for a multi-Region key `mrk-` and 32 hex digits, in lower case";
 
     pub(super) fn chosen_id(&self, request: &CreateKeyRequest) -> Result<Option<KeyId>, KmsError> {
         let tag = request.tags.iter().find(|(key, _)| self.config().lets_callers_choose && key == Self::CHOSEN_ID_TAG);
         let parse = |(key, value): &(String, String)| {
             let key_id = KeyId::parse(value).ok().filter(|id| id.is_multi_region() == request.multi_region);
-            key_id.ok_or_else(|| {
-                KmsError::service(format!("{key} must be a UUID, or for a multi-Region key mrk- and 32 hex digits."))
-            })
+            key_id.ok_or_else(|| KmsError::service(format!("{key} must be {}.", Self::CHOSEN_ID_FORM)))
         };
         tag.map(parse).transpose()
     }
@@ -53,27 +50,12 @@ impl Service {
         Ok(None)
     }
 
-    /// Reads chosen material from Base64: the bytes of a symmetric or HMAC key, the PKCS #8 of an RSA or ECC key, or the
-    /// seed of any other.
-    ///
-    /// # Errors
-    /// Says why this is no material for such a key, without repeating it.
-    pub fn chosen_material(spec: KeySpec, origin: Origin, text: &str) -> Result<KeyMaterial, KmsError> {
-        let wrong = |reason: String| KmsError::service(format!("{} {reason}.", Self::CHOSEN_MATERIAL_TAG));
+    /// Reads the value of the tag with the material. Seed files have the same forms.
+    pub(super) fn chosen_material(spec: KeySpec, origin: Origin, text: &str) -> Result<KeyMaterial, KmsError> {
+        let tag = Self::CHOSEN_MATERIAL_TAG;
         if origin == Origin::External {
-            return Err(wrong("cannot be combined with the origin EXTERNAL".to_owned()));
+            return Err(KmsError::service(format!("{tag} cannot be combined with the origin EXTERNAL.")));
         }
-        let bytes = STANDARD.decode(text).ok().filter(|bytes| !bytes.is_empty());
-        let mut bytes = Zeroizing::new(bytes.ok_or_else(|| wrong("must be Base64".to_owned()))?);
-
-        // Set-up scripts for LocalStack have symmetric keys of any length.
-        if spec == KeySpec::SymmetricDefault && bytes.len() != SYMMETRIC_BYTES {
-            bytes = Zeroizing::new(Sha256::digest(&*bytes).to_vec());
-        }
-        let material = match KeyMaterial::import(spec, &bytes) {
-            Err(CryptoError::UnsupportedSpec(_)) => KeyMaterial::from_bytes(spec, &bytes),
-            imported => imported,
-        };
-        material.map_err(|error| wrong(format!("is no key material of {spec}: {error}")))
+        KeyMaterial::from_text(spec, text).map_err(|error| KmsError::service(format!("{tag} {error}.")))
     }
 }

@@ -19,7 +19,6 @@ use kms_types::RegionName;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -31,16 +30,17 @@ use tokio_util::sync::CancellationToken;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian chaos run region-outage -- python app.py
-  meridian chaos run region-outage --agent -- python plain.py
   meridian chaos run region-outage --probe http://127.0.0.1:8000/orders -- ./service
   meridian chaos run region-outage --repeat -- ./job
+  meridian chaos run region-outage -- python app.py
+  meridian chaos run region-outage --agent -- python plain.py
   meridian chaos run throttling --wait -- pytest
   meridian chaos run all --seed keys.toml --report out -- python app.py
   meridian chaos scenarios brownout > mine.toml && meridian chaos run mine.toml -- python app.py
 
 The steps begin at the program's first call, or at its first successful probe. It passes if every
-request is served in time, in any Region. It gets SIGTERM at the end, except with --wait or --repeat.
+request is served in time, in any Region. If its calls allow two readings, the verdict is \"Not
+proven\"; --probe and --repeat settle that. It gets SIGTERM at the end, except with --wait or --repeat.
 The exit code is 0 only if it has passed.")]
 pub(super) struct RunArgs {
     /// A built-in scenario, `all` for each of them, or a file. `meridian chaos scenarios` lists the built-in ones.
@@ -69,7 +69,7 @@ pub(super) struct RunArgs {
     /// Judge the program by its own answers: a URL must answer with 2xx, and a shell command must exit with 0.
     #[arg(long, value_name = "URL|COMMAND", value_parser = Probe::parse)]
     probe: Option<Probe>,
-    /// The program is a job: start it again whenever it ends. Every run must succeed.
+    /// The program is a job: start it again whenever it ends. A run must exit with an error if it has lost work.
     #[arg(long, conflicts_with = "wait")]
     repeat: bool,
     /// The program is a test suite: wait for its exit code, for up to an hour after the last step.
@@ -119,6 +119,7 @@ fn judge(args: &RunArgs, port: u16, format: Format, directory: Option<&ReportDir
     let options = DevOptions {
         base_port: port,
         tls: args.tls,
+        real_outages: true,
         regions: Some(regions.clone()),
         seed: Some(seed),
         ..DevOptions::default()
@@ -151,8 +152,6 @@ impl RunArgs {
             mode,
             probe: self.probe.clone(),
             setup: self.setup.clone(),
-            // A background process group that reads from the terminal is stopped.
-            input: if std::io::stdin().is_terminal() { Stdio::null } else { Stdio::inherit },
             output: if format == Format::Json { || std::io::stderr().into() } else { Stdio::inherit },
         }
     }
@@ -175,7 +174,10 @@ impl Trial<'_> {
             let conditions = Conditions {
                 first_call_within: self.args.first_call_within,
                 agent: if self.args.agent { Some(running.start_agent(&mut tasks).await?) } else { None },
-                environment: &|addresses| self.args.program.environment(addresses, running.base_port),
+                environment: &|addresses| {
+                    let environment = self.args.program.environment(addresses, running.base_port)?;
+                    Ok(environment.for_command(self.args.seed.as_deref()))
+                },
                 shutdown,
                 watcher: Arc::new(Terminal),
             };

@@ -74,11 +74,17 @@ pub(super) fn print(
     } else {
         let only = if kms_only { " --kms-only" } else { "" };
         output::line(format_args!(
-            "\nTry\n  eval \"$(meridian dev env{port}{only})\"\n  aws kms create-key --multi-region --region {first}\n  \
-             aws kms replicate-key --key-id KEY --replica-region {last} --region {first}\n  \
-             meridian chaos kill {first}{port} && meridian status{port}\n  \
-             meridian promote KEY --to {last}{port}\n"
+            "\nTry\n  eval \"$(meridian dev env{port}{only})\"\n  aws kms create-key --multi-region --region {first}"
         ));
+        if regions.len() > 1 {
+            output::line(format_args!("  aws kms replicate-key --key-id KEY --replica-region {last} --region {first}"));
+        }
+        output::line(format_args!("  meridian chaos kill {first}{port} && meridian status{port}"));
+        // A promotion needs a majority of the Regions.
+        if regions.len() > 2 {
+            output::line(format_args!("  meridian promote KEY --to {last}{port}"));
+        }
+        output::line("");
     }
     output::line(format_args!("Ready in {} ms. Ctrl-C ends all Regions.", took.as_millis()));
     Ok(())

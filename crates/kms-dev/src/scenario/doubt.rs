@@ -1,0 +1,137 @@
+//! Decides whether a request that was not served in time has a harmless reading too.
+//!
+//! The calls do not show what a program needs. A failed call may be a health check, one of two at once, or the refresh of a cache.
+//! So a loss is certain only if no other successful call can have done the request's work.
+
+use super::catalogue::Catalogue;
+use super::observed::Observed;
+use super::requests::{Request, ResolvedUse, resolved_use};
+use crate::record::{Call, Leg, Outcome};
+use kms_types::RegionName;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// What else may have done the work of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Doubt {
+    /// An identical call has succeeded in time.
+    IdenticalCall,
+    /// The request has stayed with one Region, and another one has served the program meanwhile.
+    OtherRegion,
+    /// The request has stayed with one Region, which has served another call in time.
+    OtherCall,
+    /// The program has had this call's answer at another time, or has got a data key before.
+    Cache,
+}
+
+impl Doubt {
+    /// Returns the harmless reading, as a sentence.
+    pub(super) const fn reading(self) -> &'static str {
+        match self {
+            Self::IdenticalCall => "An identical call has succeeded, which is a repetition or a new request.",
+            Self::OtherRegion => {
+                "Another Region served the program, so these may be health checks, or calls to two at once."
+            }
+            Self::Cache => "The program may work from a cache, and only refresh it or check the Region's health.",
+            Self::OtherCall => "Later calls have succeeded, which may be repetitions with other content.",
+        }
+    }
+}
+
+/// When the program's calls have succeeded. Each list is in ascending order.
+pub(super) struct Successes<'a> {
+    catalogue: &'a Catalogue,
+    /// By run, use and digest.
+    identical: BTreeMap<(u32, ResolvedUse<'a>, u64), Vec<Duration>>,
+    /// By run, and then by Region.
+    in_regions: BTreeMap<u32, BTreeMap<&'a RegionName, Vec<Duration>>>,
+    /// When each run has got its first data key.
+    first_data_keys: BTreeMap<u32, Duration>,
+    /// The most successes of a run in which no call has failed.
+    of_undisturbed_run: Option<usize>,
+}
+
+impl<'a> Successes<'a> {
+    pub(super) fn of(seen: &'a Observed) -> Self {
+        let mut calls: Vec<_> = seen.of_program().filter(|call| call.has_succeeded()).collect();
+        calls.sort_by_key(|call| call.ended);
+
+        let mut all = Self {
+            catalogue: &seen.catalogue,
+            identical: BTreeMap::new(),
+            in_regions: BTreeMap::new(),
+            first_data_keys: BTreeMap::new(),
+            of_undisturbed_run: None,
+        };
+        for call in calls {
+            let usage = resolved_use(call, all.catalogue);
+            all.identical.entry((call.run, usage, call.digest)).or_default().push(call.ended);
+            all.in_regions.entry(call.run).or_default().entry(&call.answered_by).or_default().push(call.ended);
+            if call.usage.operation.starts_with("GenerateDataKey") || opens_stored_data(call) {
+                all.first_data_keys.entry(call.run).or_insert(call.ended);
+            }
+        }
+
+        let disturbed: BTreeSet<u32> =
+            seen.of_program().filter(|call| call.has_failed()).map(|call| call.run).collect();
+        let undisturbed = all.in_regions.keys().filter(|run| !disturbed.contains(run));
+        all.of_undisturbed_run = undisturbed.map(|run| all.count(*run)).max();
+        all
+    }
+
+    fn count(&self, run: u32) -> usize {
+        self.in_regions.get(&run).into_iter().flatten().map(|(_, times)| times.len()).sum()
+    }
+
+    /// Returns the first harmless reading of a request that was not served within `limit`; `None` if it is certainly lost.
+    pub(super) fn doubt(&self, request: &Request<'a>, limit: Duration) -> Option<Doubt> {
+        let first = request.first;
+        let in_time = first.began..=first.began + limit;
+        let meanwhile = first.began.saturating_sub(limit)..=first.began + limit;
+
+        let identical = self.identical.get(&(first.run, resolved_use(first, self.catalogue), first.digest));
+        if identical.is_some_and(|times| has_one_in(times, &in_time)) {
+            return Some(Doubt::IdenticalCall);
+        }
+
+        // A request that was failed over or refused shows that the program has wanted this very answer.
+        let has_stayed = first.leg != Leg::ToAgent
+            && request.calls().all(|call| call.region == first.region && !matches!(call.outcome, Outcome::Refused(_)));
+        let regions = || self.in_regions.get(&first.run).into_iter().flatten();
+        if has_stayed && regions().any(|(region, times)| **region != first.region && has_one_in(times, &meanwhile)) {
+            return Some(Doubt::OtherRegion);
+        }
+
+        if has_stayed && regions().any(|(_, times)| has_one_in(times, &in_time)) {
+            return Some(Doubt::OtherCall);
+        }
+
+        let has_data_key = self.first_data_keys.get(&first.run).is_some_and(|since| *since <= first.began);
+        let may_be_unneeded = has_data_key && has_stayed && !opens_stored_data(first);
+        (may_be_unneeded || request.is_of_loop && identical.is_some()).then_some(Doubt::Cache)
+    }
+
+    /// Returns whether the exit code 0 of a job settles a doubt. Some jobs skip a record in silence, and no exit code says
+    /// how long the job has waited. So the calls must show a recovery too.
+    pub(super) fn show_recovery(&self, doubt: Doubt, request: &Request<'a>, limit: Duration) -> bool {
+        let is_in_time = request.length() <= limit;
+        let has_done_all = self.of_undisturbed_run.is_some_and(|usual| self.count(request.first.run) >= usual);
+        match doubt {
+            Doubt::IdenticalCall => true,
+            Doubt::OtherRegion => is_in_time,
+            Doubt::OtherCall => is_in_time && has_done_all,
+            Doubt::Cache => false,
+        }
+    }
+}
+
+fn opens_stored_data(call: &Call) -> bool {
+    call.usage.operation == "Decrypt" && !call.has_own_data
+}
+
+fn has_one_in(times: &[Duration], period: &RangeInclusive<Duration>) -> bool {
+    times.get(times.partition_point(|time| time < period.start())).is_some_and(|time| period.contains(time))
+}
