@@ -62,6 +62,8 @@ SCRIPTS = {
     "acceptance.applications": ["MERIDIAN"],
     # Runs docs/chaos.md, and programs against the built-in scenarios.
     "acceptance.scenarios": ["MERIDIAN"],
+    # Runs the recipes of docs/emulators.md, and the pytest plugin.
+    "acceptance.emulators": ["MERIDIAN"],
     # Runs unchanged clients behind `meridian agent`, against an installed cluster that loses a Region.
     "acceptance.agent": ["MERIDIAN"],
     # The agent's rules, checks and credentials, for programs with narrow permissions.

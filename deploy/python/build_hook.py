@@ -4,10 +4,12 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import sysconfig
 from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+from packaging import tags
 
 
 def build(root: str) -> str:
@@ -20,12 +22,18 @@ def build(root: str) -> str:
     return programs[-1]
 
 
+def this_platform() -> str:
+    """Returns the platform tag of this machine. On macOS, `sysconfig` names the system that Python was built for."""
+    if sys.platform == "darwin":
+        return next(iter(tags.mac_platforms()))
+    return sysconfig.get_platform().replace("-", "_").replace(".", "_")
+
+
 class ProgramHook(BuildHookInterface[Any]):
     """Adds the program and the licences of its libraries, and tags the wheel for its platform."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        this_machine = sysconfig.get_platform().replace("universal2", os.uname().machine)
-        platform = os.environ.get("MERIDIAN_WHEEL_PLATFORM", this_machine.replace("-", "_").replace(".", "_"))
+        platform = os.environ.get("MERIDIAN_WHEEL_PLATFORM") or this_platform()
         build_data["tag"] = f"py3-none-{platform}"
         build_data["pure_python"] = False
 

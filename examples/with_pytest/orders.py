@@ -2,7 +2,8 @@
 
 import boto3
 from botocore.config import Config
-from botocore.exceptions import ClientError
+from botocore.exceptions import ClientError, HTTPClientError
+from botocore.exceptions import ConnectionError as NoConnection
 
 REGIONS = ["us-east-1", "eu-west-1"]
 QUICK = Config(connect_timeout=1, read_timeout=2, retries={"total_max_attempts": 1})
@@ -18,6 +19,9 @@ def open_order(sealed: bytes) -> bytes:
         try:
             order: bytes = boto3.client("kms", region, config=QUICK).decrypt(CiphertextBlob=sealed)["Plaintext"]
             return order
+        except (NoConnection, HTTPClientError):
+            # A dead Region sends no answer at all.
+            continue
         except ClientError as error:
             # A refusal is final: another Region must not undo it.
             if error.response["ResponseMetadata"]["HTTPStatusCode"] < 500:

@@ -11,7 +11,7 @@ import subprocess
 import sys
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from importlib import metadata
 from typing import Any
 
@@ -45,10 +45,13 @@ def find_program() -> str:
 
 
 class Cluster:
-    """A running development cluster, by its base port."""
+    """A running development cluster, by its base port. One that xdist's workers share refuses faults."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, *, is_shared: bool = False) -> None:
         self.port = port
+        self._is_shared = is_shared
+        # `meridian` finds its clusters there, and a test may change the environment.
+        self._runtime_directory = os.environ.get("XDG_RUNTIME_DIR", "")
         self._program = find_program()
         self._variables: dict[str | None, dict[str, str | None]] = {None: self.environment()}
         #: The Regions, in the order of their ports.
@@ -80,10 +83,13 @@ class Cluster:
 
     def run(self, *arguments: str) -> str:
         """Runs `meridian` on this cluster, such as `run("promote", "--from", region, "--yes")`. Returns its output."""
-        environment = {**os.environ, "MERIDIAN_DEV_PORT": str(self.port), "MERIDIAN_CLUSTER": ""}
+        if arguments[:1] == ("chaos",) and not {"status", "scenarios", "run"} & set(arguments):
+            self._begin_fault()
+
+        own = {"MERIDIAN_DEV_PORT": str(self.port), "MERIDIAN_CLUSTER": "", "XDG_RUNTIME_DIR": self._runtime_directory}
         done = subprocess.run(
             [self._program, *arguments],
-            env=environment,
+            env={**os.environ, **own},
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
@@ -130,9 +136,16 @@ class Cluster:
         )
 
     @contextmanager
-    def outage(self, region: str) -> Iterator[None]:
-        """Kills a Region for the length of a `with` block. It serves again when the block has ended."""
-        with self.fault("kill", region):
+    def outage(self, region: str, *, real: bool = False) -> Iterator[None]:
+        """Kills a Region for the length of a `with` block. It serves again when the block has ended.
+
+        With `real`, the endpoint for all Regions closes the connection, as the Region's own does. Otherwise it answers
+        with status 503, unless the cluster has `--real-outages`.
+        """
+        with ExitStack() as faults:
+            faults.enter_context(self.fault("kill", region))
+            if real:
+                faults.enter_context(self.fault("lose-answers", region))
             yield
 
     @contextmanager
@@ -140,7 +153,7 @@ class Cluster:
         """Causes a fault for the length of a `with` block. Its name and keys are those of a scenario's step."""
         step = {"fault": name, "region": region, **keys}
         step = {key: value for key, value in step.items() if value is not None}
-        self.has_faults = True
+        self._begin_fault()
         self._control("begin", step)
         try:
             yield
@@ -151,6 +164,14 @@ class Cluster:
         """Ends every fault, and waits until all Regions work. Keys stay as they are."""
         self._control("reset", {})
         self.has_faults = False
+
+    def _begin_fault(self) -> None:
+        if self._is_shared:
+            raise MeridianError(
+                "xdist's workers share this cluster, so a fault would strike their tests too. Run this test with -n 0, "
+                "or run pytest without a cluster around it: each worker then starts its own"
+            )
+        self.has_faults = True
 
     def _value(self, name: str, user: str | None = None) -> str:
         if user not in self._variables:
