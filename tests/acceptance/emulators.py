@@ -269,8 +269,9 @@ def at_terminal(script: str, typed: bytes) -> str:
             if not select.select([terminal], [], [], RUN_SECONDS)[0]:
                 fail(f"the terminal shows no {awaited}: {shown}")
             shown += os.read(terminal, 4096).decode()
-        eventually("the job has its terminal back", lambda: os.tcgetpgrp(terminal) == child)
-        os.write(terminal, keys)
+        if keys:
+            eventually("the job has its terminal back", lambda: os.tcgetpgrp(terminal) == child)
+            os.write(terminal, keys)
     os.waitpid(child, 0)
     os.close(terminal)
     return shown

@@ -20,10 +20,10 @@ expect.start_within = "6s"
 """
 EACH_FAULT = """after = "1s"
 step = [
-  {at = "1s", fault = "throttle", for = "1s"},
-  {at = "2s", fault = "lose-answers", for = "1s"},
-  {at = "3s", fault = "pause", for = "3s"},
-  {at = "7s", fault = "kill", for = "2s"},
+  {at = "1s", fault = "throttle", for = "3s"},
+  {at = "4s", fault = "lose-answers", for = "2s"},
+  {at = "6s", fault = "pause", for = "2s"},
+  {at = "9s", fault = "kill", for = "2s"},
 ]
 """
 GRPC_CLIENT = """
@@ -44,7 +44,7 @@ while True:
     request = kms_pb2.EncryptRequest(key_id="alias/app", plaintext=os.urandom(8))
     served = int(any(is_served(channel, request) for channel in channels))
     print(f"The program served {served} and lost {1 - served}.", flush=True)
-    time.sleep(0.1)
+    time.sleep(0.2)
 """
 ROLE_SEED = 'key = [{aliases = ["alias/app"]}]\nrole = [{name = "billing"}]'
 # Its role may decrypt by a grant, which exists in the Regions of the arguments.
@@ -105,11 +105,11 @@ def commands_of_examples() -> dict[str, list[str]]:
     return {line.rpartition("/")[2]: shlex.split(line)[3:] for line in block.splitlines()}
 
 
-def agrees(report: dict[str, Any], is_flawed: bool, verdict_of_loss: str = "Failed") -> None:
+def agrees(report: dict[str, Any], is_flawed: bool) -> None:
     counts = re.findall(r"The program served \d+ and lost (\d+)\.", report["printed"])
     lost = sum(map(int, counts))
     holds(counts and (lost > 0) == is_flawed, f"only a flawed program loses work: {report['printed']}")
-    equal(report["verdict"], verdict_of_loss if lost else "Passed", str(report["expectations"]))
+    equal(report["verdict"], "Failed" if lost else "Passed", str(report["expectations"]))
 
     # Around SIGTERM, a program that still fails can lose a few more requests, which are not judged.
     judged = report["probe"]["failed"] if report["probe"] else report["lost_requests"] + report["doubtful_requests"]
@@ -147,8 +147,7 @@ def grpc_client(binary: Path, is_flawed: bool) -> None:
 
     regions = ["US_EAST_1"] if is_flawed else ["US_EAST_1", "EU_WEST_1"]
     report = shell.judge("mine.toml", "--setup", setup, "--", "python", "client.py", *regions)
-    # These faults are so short that a later call may have repeated a lost one with other content.
-    agrees(report, is_flawed, "Not proven")
+    agrees(report, is_flawed)
     equal([(use["caller"], use["key"]) for use in report["uses"]], [("principal meridian", "alias/app")])
     for code in ("RESOURCE_EXHAUSTED", "DEADLINE_EXCEEDED", "UNAVAILABLE"):
         holds(code in report["printed"], f"the client has seen {code}")

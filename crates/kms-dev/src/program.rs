@@ -74,12 +74,20 @@ impl Program {
     /// Fails when the system does not report its end.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         let Some(terminal) = &mut self.terminal else { return self.child.wait().await };
-        loop {
+        let status = loop {
             match tokio::time::timeout(POLL_PAUSE, self.child.wait()).await {
-                Ok(status) => return status,
+                Ok(status) => break status?,
                 Err(_still_running) => terminal.poll(),
             }
+        };
+
+        // Ctrl-C has reached only the program. This process then gets it too, and its handler drops this future.
+        if terminal.is_lent() && status.signal() == Some(Signal::INT.as_raw()) {
+            self.terminal = None;
+            rustix::process::kill_process(rustix::process::getpid(), Signal::INT)?;
+            tokio::time::sleep(GRACE).await;
         }
+        Ok(status)
     }
 
     /// Ends what still runs of the program: with SIGTERM, and after a while with SIGKILL. Returns how it has ended.

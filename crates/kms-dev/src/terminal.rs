@@ -48,12 +48,17 @@ impl Terminal {
         let _continued = kill_process_group(self.borrower, Signal::CONT);
     }
 
+    /// Returns whether the group has the terminal, and with it the signals of the keyboard.
+    pub(crate) fn is_lent(&self) -> bool {
+        self.belongs_to(self.borrower)
+    }
+
     fn belongs_to(&self, group: Pid) -> bool {
         tcgetpgrp(&self.file) == Ok(group)
     }
 
     fn take_back(&self) {
-        if self.belongs_to(self.borrower) {
+        if self.is_lent() {
             self.hand_to(getpgrp());
         }
     }

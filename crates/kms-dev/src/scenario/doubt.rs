@@ -17,7 +17,7 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Doubt {
-    /// An identical call has succeeded in time.
+    /// An identical call has succeeded at about the same time.
     IdenticalCall,
     /// The request has stayed with one Region, and another one has served the program meanwhile.
     OtherRegion,
@@ -31,7 +31,9 @@ impl Doubt {
     /// Returns the harmless reading, as a sentence.
     pub(super) const fn reading(self) -> &'static str {
         match self {
-            Self::IdenticalCall => "An identical call has succeeded, which is a repetition or a new request.",
+            Self::IdenticalCall => {
+                "An identical call has succeeded, which may have been for the same request or a new one."
+            }
             Self::OtherRegion => {
                 "Another Region served the program, so these may be health checks, or calls to two at once."
             }
@@ -41,13 +43,16 @@ impl Doubt {
     }
 }
 
-/// When the program's calls have succeeded. Each list is in ascending order.
+/// When some calls have succeeded in each Region, in ascending order.
+#[derive(Default)]
+struct Times<'a>(BTreeMap<&'a RegionName, Vec<Duration>>);
+
+/// When the program's calls have succeeded.
 pub(super) struct Successes<'a> {
     catalogue: &'a Catalogue,
     /// By run, use and digest.
-    identical: BTreeMap<(u32, ResolvedUse<'a>, u64), Vec<Duration>>,
-    /// By run, and then by Region.
-    in_regions: BTreeMap<u32, BTreeMap<&'a RegionName, Vec<Duration>>>,
+    identical: BTreeMap<(u32, ResolvedUse<'a>, u64), Times<'a>>,
+    of_runs: BTreeMap<u32, Times<'a>>,
     /// When each run has got its first data key.
     first_data_keys: BTreeMap<u32, Duration>,
     /// The most successes of a run in which no call has failed.
@@ -62,14 +67,14 @@ impl<'a> Successes<'a> {
         let mut all = Self {
             catalogue: &seen.catalogue,
             identical: BTreeMap::new(),
-            in_regions: BTreeMap::new(),
+            of_runs: BTreeMap::new(),
             first_data_keys: BTreeMap::new(),
             of_undisturbed_run: None,
         };
         for call in calls {
             let usage = resolved_use(call, all.catalogue);
-            all.identical.entry((call.run, usage, call.digest)).or_default().push(call.ended);
-            all.in_regions.entry(call.run).or_default().entry(&call.answered_by).or_default().push(call.ended);
+            all.identical.entry((call.run, usage, call.digest)).or_default().push(call);
+            all.of_runs.entry(call.run).or_default().push(call);
             if call.usage.operation.starts_with("GenerateDataKey") || opens_stored_data(call) {
                 all.first_data_keys.entry(call.run).or_insert(call.ended);
             }
@@ -77,13 +82,13 @@ impl<'a> Successes<'a> {
 
         let disturbed: BTreeSet<u32> =
             seen.of_program().filter(|call| call.has_failed()).map(|call| call.run).collect();
-        let undisturbed = all.in_regions.keys().filter(|run| !disturbed.contains(run));
+        let undisturbed = all.of_runs.keys().filter(|run| !disturbed.contains(run));
         all.of_undisturbed_run = undisturbed.map(|run| all.count(*run)).max();
         all
     }
 
     fn count(&self, run: u32) -> usize {
-        self.in_regions.get(&run).into_iter().flatten().map(|(_, times)| times.len()).sum()
+        self.of_runs.get(&run).map_or(0, |times| times.0.values().map(Vec::len).sum())
     }
 
     /// Returns the first harmless reading of a request that was not served within `limit`; `None` if it is certainly lost.
@@ -93,19 +98,22 @@ impl<'a> Successes<'a> {
         let meanwhile = first.began.saturating_sub(limit)..=first.began + limit;
 
         let identical = self.identical.get(&(first.run, resolved_use(first, self.catalogue), first.digest));
-        if identical.is_some_and(|times| has_one_in(times, &in_time)) {
+        if identical.is_some_and(|times| times.has_one(&in_time, None)) {
             return Some(Doubt::IdenticalCall);
         }
 
         // A request that was failed over or refused shows that the program has wanted this very answer.
         let has_stayed = first.leg != Leg::ToAgent
             && request.calls().all(|call| call.region == first.region && !matches!(call.outcome, Outcome::Refused(_)));
-        let regions = || self.in_regions.get(&first.run).into_iter().flatten();
-        if has_stayed && regions().any(|(region, times)| **region != first.region && has_one_in(times, &meanwhile)) {
-            return Some(Doubt::OtherRegion);
+        let of_run = self.of_runs.get(&first.run);
+        let has_one_elsewhere = |times: &Times<'_>| times.has_one(&meanwhile, Some(&first.region));
+        if has_stayed && of_run.is_some_and(has_one_elsewhere) {
+            // Of two calls at once, one can be answered before the other one begins.
+            let has_twin = identical.is_some_and(has_one_elsewhere);
+            return Some(if has_twin { Doubt::IdenticalCall } else { Doubt::OtherRegion });
         }
 
-        if has_stayed && regions().any(|(_, times)| has_one_in(times, &in_time)) {
+        if has_stayed && of_run.is_some_and(|times| times.has_one(&in_time, None)) {
             return Some(Doubt::OtherCall);
         }
 
@@ -132,6 +140,16 @@ fn opens_stored_data(call: &Call) -> bool {
     call.usage.operation == "Decrypt" && !call.has_own_data
 }
 
-fn has_one_in(times: &[Duration], period: &RangeInclusive<Duration>) -> bool {
-    times.get(times.partition_point(|time| time < period.start())).is_some_and(|time| period.contains(time))
+impl<'a> Times<'a> {
+    fn push(&mut self, call: &'a Call) {
+        self.0.entry(&call.answered_by).or_default().push(call.ended);
+    }
+
+    fn has_one(&self, period: &RangeInclusive<Duration>, except_in: Option<&RegionName>) -> bool {
+        let mut regions = self.0.iter().filter(|(region, _)| Some(**region) != except_in);
+        regions.any(|(_, times)| {
+            let first = times.get(times.partition_point(|time| time < period.start()));
+            first.is_some_and(|time| period.contains(time))
+        })
+    }
 }

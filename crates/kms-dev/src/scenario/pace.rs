@@ -10,34 +10,32 @@ use super::requests::{Request, ResolvedUse, resolved_use};
 use crate::record::Call;
 use kms_drill::verdict::seconds;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::time::Duration;
 
 /// A backlog counts only if it arises within this many times `longest_gap`. Otherwise a slight slowdown would add up in a long scenario.
 const BACKLOG_SPANS: u32 = 3;
 
-/// When a use had its requests.
-pub(super) struct Pace<'a> {
-    example: &'a Call,
-    /// The time from one request to the next before the first step; `None` unless the use was steady then.
+/// When a use or a whole program had its requests.
+pub(super) struct Pace {
+    /// The time from one request to the next before the first step; `None` unless they were steady then.
     interval: Option<Duration>,
-    /// When its requests have ended, in ascending order. Lost ones count too, because `lost_requests` may allow them.
+    /// When they have ended, in ascending order. Lost ones count too, because `lost_requests` may allow them.
     ends: Vec<Duration>,
 }
 
-/// Returns the pace of every use.
-pub(super) fn of_uses<'a>(scenario: &Scenario, requests: &[Request<'a>], catalogue: &Catalogue) -> Vec<Pace<'a>> {
-    let mut by_use: BTreeMap<ResolvedUse<'_>, Pace<'a>> = BTreeMap::new();
+/// Returns the pace of every use, with one of its calls.
+pub(super) fn of_uses<'a>(
+    scenario: &Scenario,
+    requests: &[Request<'a>],
+    catalogue: &Catalogue,
+) -> Vec<(&'a Call, Pace)> {
+    let mut by_use: BTreeMap<ResolvedUse<'_>, (&Call, Vec<Duration>)> = BTreeMap::new();
     for request in requests {
-        let new = Pace { example: request.first, interval: None, ends: Vec::new() };
-        by_use.entry(resolved_use(request.first, catalogue)).or_insert(new).ends.push(request.ended());
+        let (_, ends) = by_use.entry(resolved_use(request.first, catalogue)).or_insert((request.first, Vec::new()));
+        ends.push(request.ended());
     }
-
-    let mut uses: Vec<_> = by_use.into_values().collect();
-    for usage in &mut uses {
-        usage.ends.sort_unstable();
-        usage.interval = interval_before(scenario.first_step(), &usage.ends);
-    }
-    uses
+    by_use.into_values().map(|(call, ends)| (call, Pace::new(scenario, ends))).collect()
 }
 
 /// Returns the interval between the requests of a steady use. Only the second half of the time before `first_step` sets it,
@@ -54,42 +52,53 @@ fn interval_before(first_step: Duration, ends: &[Duration]) -> Option<Duration> 
     }
 }
 
-/// Returns why a service may have stopped working, as a sentence.
+/// Returns why a service may have stopped working, as a sentence. `requests` are in the order of their beginning.
 pub(super) fn stall(scenario: &Scenario, seen: &Observed, requests: &[Request<'_>]) -> Option<String> {
     let limit = scenario.expect.longest_gap;
-    let own_exit = seen.exits.last().filter(|exit| !exit.is_stopped);
-    let faults_end = seen.faults.iter().flatten().map(|period| period.end).max().unwrap_or_default();
+    let began = requests.first()?.first.began;
+    let from = scenario.first_step().max(began);
 
-    for pace in of_uses(scenario, requests, &seen.catalogue) {
-        if pace.interval.is_some()
-            && let Some(exit) = own_exit
-            && exit.at < faults_end
-        {
-            return Some(format!("It called steadily, and then ended at {}, during a fault.", seconds(exit.at)));
-        }
+    // Only a short job that has started during a fault has certainly done its work when it exits.
+    if let Some(exit) = seen.exits.last().filter(|exit| !exit.is_stopped) {
+        let is_short_job = began >= scenario.first_step() && exit.at <= began + limit;
+        return (!is_short_job && !exit.is_failure())
+            .then(|| format!("It ended at {}, before the scenario did.", seconds(exit.at)));
+    }
 
-        let backlog = pace.backlog_since(scenario.first_step(), seen.ended, limit);
-        let silence = pace.silent_since(scenario.first_step(), seen.ended, limit);
+    for (call, pace) in of_uses(scenario, requests, &seen.catalogue) {
+        let backlog = pace.interval.and_then(|interval| pace.backlog_since(interval, from..seen.ended, limit));
+        // A single request may belong to the program's start.
+        let silence = if pace.ends.len() > 1 { pace.silent_since(from..seen.ended, limit) } else { None };
         if let Some(since) = backlog.or(silence) {
-            let usage = &pace.example.usage;
+            let usage = &call.usage;
             let key = usage.keys.first().map(|key| format!(" with {}", seen.catalogue.label(key))).unwrap_or_default();
-            return Some(format!(
-                "{} made far fewer {} requests{key} from {} on. It may have stopped working, or use a cache.",
-                usage.caller,
-                usage.operation,
-                seconds(since),
-            ));
+            return Some(sentence(&usage.caller, &format!("{} requests{key}", usage.operation), since));
         }
     }
 
-    // A program can also stop after its very first request.
-    let last_end = requests.iter().map(Request::ended).max()?;
-    let is_silent = own_exit.is_none() && seen.ended > last_end + limit;
-    is_silent
-        .then(|| format!("It made no call after {}. It may have stopped working, or use a cache.", seconds(last_end)))
+    // No single use is steady in a program with many keys. One that works in batches shows its rate only over the whole run.
+    let whole = Pace::new(scenario, requests.iter().map(Request::ended).collect());
+    let later = u32::try_from(whole.ends.iter().filter(|end| **end >= from).count()).ok()?;
+    let mean = seen.ended.saturating_sub(from).checked_div(later);
+    let interval = whole.interval.into_iter().chain(mean).min()?;
+
+    let backlog = whole.backlog_since(interval, from..seen.ended, limit);
+    Some(sentence("The program", "requests", backlog.or(whole.silent_since(from..seen.ended, limit))?))
 }
 
-impl Pace<'_> {
+fn sentence(caller: &str, requests: &str, since: Duration) -> String {
+    format!(
+        "{caller} made far fewer {requests} from {} on. It may have stopped working, or use a cache.",
+        seconds(since)
+    )
+}
+
+impl Pace {
+    fn new(scenario: &Scenario, mut ends: Vec<Duration>) -> Self {
+        ends.sort_unstable();
+        Self { interval: interval_before(scenario.first_step(), &ends), ends }
+    }
+
     /// Returns when a silence that has begun before `time` becomes too long; `None` if the use had a request since, or
     /// is not steady.
     pub(super) fn deadline(&self, time: Duration, limit: Duration) -> Option<Duration> {
@@ -97,20 +106,17 @@ impl Pace<'_> {
         Some(*last + self.interval? + limit)
     }
 
-    /// Returns when a use with several requests has stopped for longer than `limit`, if that was between `from` and `to`. This
-    /// needs no earlier rate, which a use lacks if it is slow or begins late.
-    fn silent_since(&self, from: Duration, to: Duration, limit: Duration) -> Option<Duration> {
-        let [.., _, last] = self.ends.as_slice() else { return None };
-        (*last >= from && *last + limit < to).then_some(*last)
+    /// Returns the end of the last request, if it is in the period and a longer silence than `limit` follows it. This needs no rate.
+    fn silent_since(&self, period: Range<Duration>, limit: Duration) -> Option<Duration> {
+        self.ends.last().copied().filter(|last| *last >= period.start && *last + limit < period.end)
     }
 
-    /// Returns the beginning of the first period after which work would have waited for longer than `limit`.
-    fn backlog_since(&self, from: Duration, to: Duration, limit: Duration) -> Option<Duration> {
-        let interval = self.interval?;
-        let later = self.ends.iter().copied().filter(|end| *end >= from);
-        let times = std::iter::once(from).chain(later).chain([to]);
+    /// Returns from when on a backlog arises in which work that arrives at this interval would wait for longer than `limit`.
+    fn backlog_since(&self, interval: Duration, period: Range<Duration>, limit: Duration) -> Option<Duration> {
+        let later = self.ends.iter().copied().filter(|end| *end >= period.start);
+        let times = std::iter::once(period.start).chain(later).chain([period.end]);
 
-        // Recent requests with their delays against the earlier rate, in seconds. The first one has the least delay.
+        // Recent requests with their delays against that rate, in seconds. The first one has the least delay.
         let mut recent: VecDeque<(Duration, f64)> = VecDeque::new();
         for (number, time) in (0_u32..).zip(times) {
             let delay = time.as_secs_f64() - (interval * number).as_secs_f64();

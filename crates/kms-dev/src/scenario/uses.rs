@@ -101,7 +101,7 @@ pub(super) fn last_deadline(
 
     let unserved = requests.iter().filter(|request| request.first.began < steps_ended && !is_served(request));
     let paces = pace::of_uses(scenario, &requests, catalogue);
-    let of_silences = paces.iter().filter_map(|pace| pace.deadline(steps_ended + scenario.after / 2, limit));
+    let of_silences = paces.iter().filter_map(|(_, pace)| pace.deadline(steps_ended + scenario.after / 2, limit));
     unserved.map(|request| request.first.began + limit).chain(of_silences).max()
 }
 

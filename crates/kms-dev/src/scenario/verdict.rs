@@ -163,7 +163,7 @@ fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures], stall: Optio
             notes.push(format!("{stall} Only the probe is judged, so check that it covers this work."));
         }
     } else {
-        if seen.mode != Mode::Service && doubtful(uses) > 0 {
+        if seen.mode != Mode::Service && doubtful(uses) > 0 && lost(uses) == 0 {
             let requests = counted(doubtful(uses), "request");
             notes.push(format!(
                 "The calls leave {requests} in doubt, so the exit code decides. Check that the program exits with an error if it \
@@ -186,7 +186,7 @@ fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures], stall: Optio
         } else if is_killed && lost(uses) > 0 {
             notes.push("If the program does not need the lost requests, judge it with --probe.".to_owned());
         } else if is_killed {
-            notes.push("The program was stopped before it reported a result. Run a test suite with --wait.".to_owned());
+            notes.push(format!("The program was stopped before it reported a result of its own. {SETTLE}"));
         }
     }
 

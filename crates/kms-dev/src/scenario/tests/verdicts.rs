@@ -185,8 +185,9 @@ fn neither_a_health_check_nor_a_call_to_two_regions_fails_a_program() {
     let check = |at| Call { usage: usage("user/orders", "alias/app", "DescribeKey"), ..failed(US, at, at) };
     let checked = [&failover()[..], &[check(4_000), check(5_000)]].concat();
     let to_both = [ok(US, 100, 1), ok(EU, 100, 1), ok(EU, 3_000, 2), failed(US, 3_001, 2)];
+    let one_hangs = [ok(EU, 3_000, 1), Call { ended: ms(12_000), ..ok(US, 3_010, 1) }];
 
-    for calls in [&checked[..], &to_both] {
+    for calls in [&checked[..], &to_both, &one_hangs] {
         assert_eq!([verdict(calls), verdict_of_job(calls)], ["not tried", "kept"]);
     }
 }
@@ -227,8 +228,8 @@ fn a_steady_use_that_falls_silent_or_collapses_proves_nothing() {
         assert!(finding(stalled).starts_with("not tried: user/orders made far fewer Decrypt requests with alias/app"));
     }
 
-    let exits = |seen: &mut Observed| seen.exits[0] = Exit { at: ms(3_100), code: 0, is_stopped: false };
-    assert!(objections(KILL, &[&before[..], &failover()].concat(), exits)[0].contains("ended at 3.1"));
+    let exits = |seen: &mut Observed| seen.exits[0] = Exit { at: ms(14_000), code: 0, is_stopped: false };
+    assert!(objections(KILL, &every(200, 2_000, 14_000), exits)[0].contains("before the scenario did"));
 }
 
 #[test]
@@ -243,7 +244,20 @@ fn a_burst_at_the_start_is_no_rate_but_a_service_must_keep_calling() {
         seen.calls = failover().into();
         seen.ended = ms(20_000);
     };
-    assert!(objections(KILL, &[], only_request)[0].starts_with("not tried: It made no call after 3.0"));
+    assert!(
+        objections(KILL, &[], only_request)[0].starts_with("not tried: The program made far fewer requests from 3.0")
+    );
+}
+
+#[test]
+fn neither_many_keys_nor_batches_hide_a_collapse() {
+    let with_own_key = |call: Call| Call { usage: usage("user/orders", &call.digest.to_string(), "Decrypt"), ..call };
+    let tenants = [work(US, (200..2_000).step_by(200)), work(EU, (3_000..15_000).step_by(1_000))].concat();
+    assert_eq!(verdict(&tenants.into_iter().map(with_own_key).collect::<Vec<_>>()), "not tried");
+
+    let batches = |starts: [u64; 5]| starts.map(|at| work(EU, at..at + 15)).concat();
+    assert_eq!(verdict(&batches([100, 3_000, 6_000, 9_000, 12_000])), "kept");
+    assert_eq!(verdict(&batches([100, 6_000, 12_000, 12_100, 12_200])), "not tried");
 }
 
 #[test]
@@ -312,10 +326,10 @@ fn only_death_by_the_scenarios_signal_is_no_failure() {
     assert_eq!(ending(143, false), ["broken: It ended with exit code 143."]);
 
     let pending = Call { outcome: Outcome::Pending, ..ok(US, 19_995, 2) };
-    let calls = [&failover()[..], &[pending]].concat();
+    let calls = [&failover()[..], &work(US, (6_000..20_000).step_by(3_000)), &[pending]].concat();
     assert_eq!(objections(KILL, &calls, |_| {}), PASSED);
     let gave_up = objections(KILL, &calls, |seen| seen.exits[0] = Exit { at: ms(20_000), code: 0, is_stopped: false });
-    assert_eq!(gave_up, ["broken: It lost 1 of 2 requests."]);
+    assert_eq!(gave_up, ["broken: It lost 1 of 7 requests."]);
 }
 
 #[test]
