@@ -199,7 +199,7 @@ const OWNERS: [(&str, &[&str]); 24] = [
         ],
     ),
     ("serde-saphyr", &["kms-dev"]),
-    ("nix", &["kms-dev"]),
+    ("nix", &["kms-dev", "meridian"]),
     ("flate2", &["kms-audit"]),
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),
