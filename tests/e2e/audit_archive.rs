@@ -14,7 +14,8 @@ fn folder(cluster: &Installed, name: &str) -> String {
 }
 
 async fn archive_all(cluster: &Installed, to: &str) {
-    drop(cluster.cli(&["audit", "archive", "--to", to, "--keep-days", "0"]).await.done());
+    let archived = cluster.cli(&["audit", "archive", "--to", to, "--keep-days", "0"]).await.done();
+    assert!(!archived.stderr.contains("upgrade finish"), "a ready Region knows its format level: {archived:?}");
 }
 
 /// Returns a Region's pieces in an archive, oldest first.

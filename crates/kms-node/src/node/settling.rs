@@ -54,6 +54,8 @@ pub(super) async fn run(handles: Arc<Handles>, shutdown: CancellationToken) {
             settling.step.send_replace(Some(step));
             sleep(POLL_PAUSE).await;
         }
+        // The audit log otherwise learns a new cluster's level only in its next round of checkpoints.
+        handles.audit.allow_files_of(handles.control.state().format_level());
     };
 
     let start = async {
