@@ -210,6 +210,7 @@ async fn records_of_shared_changes_have_their_control_log_index() {
         cluster.kill();
     }
     cluster.start_again();
+    promises_records_to(&cluster, indices[0]).await;
     assert!(cluster.stop().success());
     let applied = records("ApplyControlChange");
     let mut places: Vec<_> = applied.iter().map(|record| index_of(record).unwrap()).collect();
@@ -221,6 +222,16 @@ async fn records_of_shared_changes_have_their_control_log_index() {
     let (code, report) = reconcile(&directory);
     assert_eq!((code, report["changes_recorded"].as_u64()), (0, u64::try_from(count).ok()), "{report}");
     changes_and_records_must_match(&cluster, indices[0], places[0].saturating_sub(1));
+}
+
+/// Waits for a checkpoint of US at this index or a later one. Until then, reconciliation misses no record of that change.
+async fn promises_records_to(cluster: &Cluster, index: u64) {
+    let journal = cluster.region_dir(US).join("data/audit/witnesses.jsonl");
+    let is_promise = |line: Value| line["region"] == US && line["controlLogIndex"].as_u64() >= Some(index);
+    eventually("the journal has the checkpoint", || async {
+        lines(&journal).iter().any(|line| serde_json::from_str(line).is_ok_and(is_promise)).then_some(())
+    })
+    .await;
 }
 
 /// Removes the change `known` from every copy of the journal, then adds a change of US at `invented`, and expects
