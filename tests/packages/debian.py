@@ -215,6 +215,12 @@ def the_advice_of_a_drill_keeps_the_node_down_until_it_asks_for_it() -> None:
 
 
 @runbook
+def many_restarts_in_a_row_leave_the_node_running() -> None:
+    machines.run(hosts[US], "for _ in 1 2 3 4 5 6 7; do systemctl restart meridian-node; done")
+    holds(main_pid(US) != "0", "the node has a process")
+
+
+@runbook
 def a_region_without_a_majority_extends_its_lease() -> None:
     for region in (US, AP):
         machines.run(hosts[region], "systemctl stop meridian-node")
