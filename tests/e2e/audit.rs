@@ -210,7 +210,7 @@ async fn records_of_shared_changes_have_their_control_log_index() {
         cluster.kill();
     }
     cluster.start_again();
-    promises_records_to(&cluster, indices[0]).await;
+    await_checkpoint_at(&cluster, indices[0]).await;
     assert!(cluster.stop().success());
     let applied = records("ApplyControlChange");
     let mut places: Vec<_> = applied.iter().map(|record| index_of(record).unwrap()).collect();
@@ -224,12 +224,12 @@ async fn records_of_shared_changes_have_their_control_log_index() {
     changes_and_records_must_match(&cluster, indices[0], places[0].saturating_sub(1));
 }
 
-/// Waits for a checkpoint of US at this index or a later one. Until then, reconciliation misses no record of that change.
-async fn promises_records_to(cluster: &Cluster, index: u64) {
+/// Waits for a checkpoint of US at this index or a later one. Reconciliation requires records only up to a checkpoint.
+async fn await_checkpoint_at(cluster: &Cluster, index: u64) {
     let journal = cluster.region_dir(US).join("data/audit/witnesses.jsonl");
-    let is_promise = |line: Value| line["region"] == US && line["controlLogIndex"].as_u64() >= Some(index);
+    let is_checkpoint = |line: Value| line["region"] == US && line["controlLogIndex"].as_u64() >= Some(index);
     eventually("the journal has the checkpoint", || async {
-        lines(&journal).iter().any(|line| serde_json::from_str(line).is_ok_and(is_promise)).then_some(())
+        lines(&journal).iter().any(|line| serde_json::from_str(line).is_ok_and(is_checkpoint)).then_some(())
     })
     .await;
 }
