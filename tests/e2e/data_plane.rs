@@ -72,6 +72,27 @@ async fn both_protocols_return_the_same_results() {
 }
 
 #[tokio::test]
+async fn the_data_plane_is_unavailable_until_the_seed_is_complete() {
+    let cluster = Cluster::start();
+    let grpc = client(&cluster, US).await;
+    let call = || async { grpc.clone().generate_random(GenerateRandomRequest { number_of_bytes: 8 }).await };
+    let marker = cluster.region_dir(US).join("awaits-seed");
+    cluster.chaos(&["kill", US]).await;
+    std::fs::write(&marker, "").unwrap();
+
+    let complete_seed = async {
+        let refusal = meridian_tests::eventually("the Region names its seed", || async {
+            let status = call().await.expect_err("the seed is incomplete");
+            status.message().contains("waits for the seed").then_some(status)
+        });
+        assert_eq!(refusal.await.code(), Code::Unavailable);
+        std::fs::remove_file(&marker).unwrap();
+    };
+    futures::future::join(cluster.chaos(&["restart", US]), complete_seed).await;
+    assert_eq!(call().await.unwrap().into_inner().plaintext.len(), 8);
+}
+
+#[tokio::test]
 async fn calls_are_counted_by_operation_and_outcome() {
     let cluster = Cluster::start();
     let mut grpc = client(&cluster, US).await;

@@ -341,7 +341,7 @@ async fn build(
     let set_aside = Arc::new(SetAside::open(&store, control.is_copy()?)?);
     let made = BackupHistory::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?;
     let handles = Handles {
-        settling: settling::Settling::new(!registration.is_done(&control)),
+        settling: settling::Settling::new(!registration.is_done(&control), config),
         backups: Backups { made: Arc::new(made), reached, reporter, folder: backup_folder },
         hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
         member: Membership::new(config, registration, &identity, backup_recipient.as_ref(), review),

@@ -50,6 +50,10 @@ impl DataPlane {
         if !self.handles.caught_up.is_done() {
             return Err(Status::unavailable("this Region catches up with the control log after its start"));
         }
+        // `meridian dev` holds back early calls of the AWS API, but gRPC calls reach the node directly.
+        if self.handles.settling.lacks_seed() {
+            return Err(Status::unavailable("this Region waits for the seed of its development cluster"));
+        }
         self.callers.principal(request)
     }
 

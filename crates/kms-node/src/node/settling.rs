@@ -10,6 +10,7 @@ use kms_control::Doubt;
 use kms_core::control::FormatLevel;
 use kms_service::Service;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -33,11 +34,19 @@ pub(crate) struct Settling {
     step: watch::Sender<Option<&'static str>>,
     /// Whether the store was new at the start.
     is_new: bool,
+    /// Whether the seed of a development cluster is still incomplete.
+    lacks_seed: AtomicBool,
 }
 
 impl Settling {
-    pub(super) fn new(is_new: bool) -> Self {
-        Self { step: watch::Sender::new(Some("finishes its start")), is_new }
+    pub(super) fn new(is_new: bool, config: &NodeConfig) -> Self {
+        let lacks_seed = AtomicBool::new(awaits_seed(config));
+        Self { step: watch::Sender::new(Some("finishes its start")), is_new, lacks_seed }
+    }
+
+    /// Returns whether a caller would see only a part of a development cluster's seed.
+    pub(crate) fn lacks_seed(&self) -> bool {
+        self.lacks_seed.load(Ordering::Relaxed)
     }
 
     /// Returns what the Region does; `None` once it has settled, or has stopped waiting.
@@ -54,7 +63,7 @@ pub(super) async fn run(handles: Arc<Handles>, shutdown: CancellationToken) {
             settling.step.send_replace(Some(step));
             sleep(POLL_PAUSE).await;
         }
-        // The audit log otherwise learns a new cluster's level only in its next round of checkpoints.
+        // Without this, the audit log learns a new cluster's format level up to 2 s after the node is ready.
         handles.audit.allow_files_of(handles.control.state().format_level());
     };
 
@@ -73,6 +82,7 @@ pub(super) async fn run(handles: Arc<Handles>, shutdown: CancellationToken) {
             settling.step.send_replace(Some(SEED_STEP));
             sleep(POLL_PAUSE).await;
         }
+        settling.lacks_seed.store(false, Ordering::Relaxed);
         if config.is_development {
             set_request_rates(&handles.service, &handles.process.config.lock());
         }
