@@ -83,7 +83,7 @@ async fn every_request_is_recorded_whether_allowed_denied_or_failed() {
         (names(&unknown), &unknown[0]["userIdentity"]["type"]),
         (vec!["ListKeys".to_owned()], &"Unknown".into())
     );
-    assert_eq!(unknown[0]["userIdentity"]["accessKeyId"], "NOBODY");
+    assert_eq!(unknown[0]["userIdentity"]["accessKeyId"], "N...");
     let created = search(&cluster, &["--operation", "CreateKey"]);
     assert_eq!(created[0]["responseElements"]["keyMetadata"]["keyId"], key_id.as_str());
     assert_eq!(created[0]["sourceIPAddress"], "127.0.0.1");

@@ -211,7 +211,7 @@ impl Api {
             }
         };
         if !request.record.is_authenticated() {
-            request.record.claimed_access_key = claims::access_key(&parts);
+            request.record.claimed_access_key = claims::shown_access_key(&parts, &self.gate.principals);
         }
         let key_regions = agent::finish(&self.service, &parts, &mut request);
         // The head refers to the connection's read buffer. While it does, the server allocates another one.
@@ -239,7 +239,7 @@ impl Api {
         let started = Instant::now();
         let kind @ RequestKind { protocol, lane, .. } = RequestKind::of(parts);
         let mut record = self.record(request_id, kind, parts, origin);
-        record.claimed_access_key = claims::access_key(parts);
+        record.claimed_access_key = claims::shown_access_key(parts, &self.gate.principals);
         let answered = Err(Failure::of_wire(error, protocol, request_id));
         let outcome = Outcome::of(request_id);
         conclude(answered, &mut InProgress { request_id, protocol, lane, started, outcome, record }).await

@@ -112,7 +112,9 @@ impl Xks {
                 if is_health_check && !is_healthy() { Err(WireError::ServiceUnavailable.into()) } else { Ok(body) }
             });
             let is_authenticated = record.is_authenticated();
-            record.claimed_access_key = claims::access_key(parts).filter(|_| !is_authenticated);
+            if !is_authenticated {
+                record.claimed_access_key = claims::shown_access_key(parts, &self.principals);
+            }
             let ended = match &answered {
                 Ok(_) => kms_audit::Outcome::Success,
                 Err(fault) => kms_audit::Outcome::Failure { code: fault.name, message: &fault.message },

@@ -4,7 +4,7 @@ use super::{ApiOperation, Outcome, Protocol};
 use crate::cloudwatch::{CloudWatchFault, CloudWatchProtocol};
 use crate::iam::IamFault;
 use crate::sts::{Encoding, StsFault};
-use crate::{Fault, WireError};
+use crate::{Fault, SignatureFault, WireError};
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, EXPIRES, HeaderName, HeaderValue, PRAGMA};
 use http::{Response, StatusCode};
@@ -32,19 +32,23 @@ impl Failure {
             // The response repeats the caller's text, but the record must not: a text that is no key identifier can be
             // a misplaced secret.
             Fault::Kms(KmsError::InvalidKeyId(_)) => "Invalid keyId".to_owned(),
-            Fault::Kms(_) | Fault::Wire(_) | Fault::CloudTrail(_) | Fault::Tagging(_) => fault.to_string(),
+            Fault::Wire(error) => recorded_of(error),
+            Fault::Kms(_) | Fault::CloudTrail(_) | Fault::Tagging(_) => fault.to_string(),
         };
         Self { code: fault.row().code, status: fault.row().status, body: fault.body(), query_error: None, recorded }
     }
 
     pub(super) fn of_query(fault: &StsFault, encoding: Encoding, request_id: RequestId) -> Self {
         let (code, status) = fault.row();
-        Self { code, status, body: fault.body(encoding, request_id), query_error: None, recorded: fault.to_string() }
+        let recorded = if let StsFault::Wire(error) = fault { recorded_of(error) } else { fault.to_string() };
+        Self { code, status, body: fault.body(encoding, request_id), query_error: None, recorded }
     }
 
     pub(super) fn of_iam(fault: &IamFault, request_id: RequestId) -> Self {
         let (code, status) = fault.row();
-        Self { code, status, body: fault.body(request_id), query_error: None, recorded: fault.message() }
+        let recorded =
+            if let IamFault::Query(StsFault::Wire(error)) = fault { recorded_of(error) } else { fault.message() };
+        Self { code, status, body: fault.body(request_id), query_error: None, recorded }
     }
 
     pub(super) fn of_cloud_watch(fault: &CloudWatchFault, protocol: CloudWatchProtocol, request_id: RequestId) -> Self {
@@ -55,7 +59,7 @@ impl Failure {
             status: code.status,
             body: protocol.write_fault(fault, request_id),
             query_error: Some(format!("{};{at_fault}", code.query)),
-            recorded: fault.to_string(),
+            recorded: if let CloudWatchFault::Wire(error) = fault { recorded_of(error) } else { fault.to_string() },
         }
     }
 
@@ -77,6 +81,15 @@ impl Failure {
             }
         }
     }
+}
+
+/// Returns the message that the audit record has for a failure before the operation.
+fn recorded_of(error: &WireError) -> String {
+    // The response repeats the caller's header, which may be a bearer token or a password.
+    if let WireError::Signature(SignatureFault::Incomplete(_)) = error {
+        return "The signature is incomplete.".to_owned();
+    }
+    error.to_string()
 }
 
 pub(super) fn respond(answered: Answered, protocol: Protocol, mut outcome: Outcome) -> (Response<Bytes>, Outcome) {

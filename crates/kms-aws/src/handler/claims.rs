@@ -2,17 +2,22 @@
 
 use super::agent::{CANNOT_SIGN, FAILOVER_FROM, KEY_REGIONS, region_in};
 use super::protocol::{AwsService, TARGET};
+use crate::Principals;
 use crate::json::shown_of_answer;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST, HeaderName, REFERER, USER_AGENT};
 use http::request::Parts;
 use kms_audit::{Elements, Member, Operation};
-use kms_service::CallRecord;
-use kms_types::{KeyRef, KmsOperation};
+use kms_service::{CallRecord, XKS_ACCESS_KEY_PREFIX};
+use kms_types::{AccessKeyId, KeyRef, KmsOperation};
 use std::sync::Arc;
 
 /// Longest recorded name of an unknown operation or access key, in bytes.
 const NAME_BYTES_MAX: usize = 128;
+/// How the access key IDs of users, sessions, external key stores and `meridian init` begin.
+const ISSUED_ID_PREFIXES: [&str; 4] = ["AKIA", "ASIA", XKS_ACCESS_KEY_PREFIX, "MERIDIAN"];
+/// Most characters that a record shows of another access key ID. It shows at most a quarter.
+const UNKNOWN_ID_BYTES_MAX: usize = 4;
 
 /// Returns the operation that a request names, if it is ordinary text.
 pub(super) fn operation(service: AwsService, parts: &Parts) -> Operation<'static> {
@@ -39,6 +44,25 @@ pub(crate) fn note_client(record: &mut CallRecord, parts: &Parts) {
         let authority = parts.uri.authority().map(http::uri::Authority::as_str);
         record.host = authority.unwrap_or_else(|| text(parts, &HOST)).to_owned();
     }
+}
+
+/// Returns what the record of an unauthenticated request shows of its access key.
+///
+/// A text that is no known or issued ID may be a secret in the wrong place, and nobody can edit it out of the log. Only its
+/// first characters are shown.
+pub(crate) fn shown_access_key(parts: &Parts, principals: &Principals) -> Option<String> {
+    let named = access_key(parts)?;
+    if has_form_of_issued_id(&named) || principals.is_bootstrap(&named) {
+        return Some(named);
+    }
+
+    let shown = named.get(..UNKNOWN_ID_BYTES_MAX.min(named.len() / 4)).unwrap_or_default();
+    Some(format!("{shown}..."))
+}
+
+/// Returns whether a text looks like an ID that Meridian has issued. Its access key may have been deleted since.
+fn has_form_of_issued_id(text: &str) -> bool {
+    ISSUED_ID_PREFIXES.iter().any(|prefix| text.starts_with(prefix)) && AccessKeyId::parse(text).is_ok()
 }
 
 /// Returns the access key that an unauthenticated request names, if it is ordinary text.
