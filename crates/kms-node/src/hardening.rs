@@ -17,15 +17,20 @@ static FORMER_DESCRIPTOR_LIMIT: OnceLock<Rlimit> = OnceLock::new();
 /// Turns core dumps off and locks memory where the operating system allows it. What is not allowed is logged, because
 /// an operator can allow it (`LimitMEMLOCK=infinity` or `CAP_IPC_LOCK`).
 pub fn harden_process() {
+    forbid_core_dumps();
+    if let Err(error) = kms_platform::lock_memory() {
+        tracing::info!(%error, "memory is not locked: that needs CAP_IPC_LOCK or no limit on it (LimitMEMLOCK)");
+    }
+}
+
+/// Turns core dumps off, also for child processes, and keeps other processes from reading this one's memory.
+pub fn forbid_core_dumps() {
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     if let Err(error) = rustix::process::setrlimit(Resource::Core, none) {
         tracing::warn!(%error, "core dumps cannot be turned off");
     }
     if let Err(error) = kms_platform::forbid_inspection() {
         tracing::warn!(%error, "other processes of this user may read this one's memory");
-    }
-    if let Err(error) = kms_platform::lock_memory() {
-        tracing::info!(%error, "memory is not locked: that needs CAP_IPC_LOCK or no limit on it (LimitMEMLOCK)");
     }
 }
 

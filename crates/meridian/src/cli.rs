@@ -98,6 +98,14 @@ enum Command {
     Agent(agent::AgentArgs),
 }
 
+impl Command {
+    /// Returns whether the command can start a user's program, which would inherit its limits. The agent turns core dumps
+    /// off after that, and the others have only the keys of a development cluster.
+    const fn runs_programs(&self) -> bool {
+        matches!(self, Self::Dev(_) | Self::Chaos(_) | Self::Agent(_))
+    }
+}
+
 /// Runs the command line of this process.
 pub(crate) fn main() -> ExitCode {
     // Not a subcommand, because completions and the manual would offer it.
@@ -116,6 +124,11 @@ pub(crate) fn main() -> ExitCode {
         }
     };
     output::set_wide(arguments.wide);
+    // Nearly every command holds a private key or a secret.
+    if !arguments.command.runs_programs() {
+        kms_node::hardening::forbid_core_dumps();
+    }
+
     let code = run(arguments.command, started).map_or_else(|error| report(&error), |()| ExitCode::SUCCESS);
     runtime::shut_down();
     code
