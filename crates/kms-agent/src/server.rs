@@ -7,6 +7,7 @@ use crate::status::STATUS_PATH;
 use futures::FutureExt as _;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING};
 use http::request::Parts;
+use http::uri::Authority;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, Version};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -15,6 +16,7 @@ use kms_aws::{BODY_BYTES_MAX, SignatureFault, SignedRequest, WireError};
 use kms_http::{Allowance, Bodies, BodyError, HeaderNames, Held};
 use kms_service::RequestId;
 use parking_lot::Mutex;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -182,15 +184,30 @@ async fn operations(head: &Parts, relay: &Relay) -> Option<Answer> {
             let sessions = relay.keychain.credentials().live_sessions(crate::now());
             (StatusCode::OK, relay.metrics.text(&relay.regions, sessions, &relay.status()))
         }
+        STATUS_PATH if !names_this_machine(head) => (
+            StatusCode::MISDIRECTED_REQUEST,
+            "Ask for the agent's status by its address, or as localhost.\n".to_owned(),
+        ),
         STATUS_PATH => (StatusCode::OK, serde_json::to_string(&relay.fresh_status().await).ok()?),
         _ => return None,
     };
-    let content_type = if head.uri.path() == STATUS_PATH { "application/json" } else { prometheus::TEXT_FORMAT };
+    let is_json = head.uri.path() == STATUS_PATH && status.is_success();
+    let content_type = if is_json { "application/json" } else { prometheus::TEXT_FORMAT };
 
     let mut answer = Answer::new(text.into());
     *answer.status_mut() = status;
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     Some(answer)
+}
+
+/// Returns whether a request's host is a loopback address or `localhost`. A web site could point any other name here, and
+/// read the names of callers and keys through its visitor's browser.
+fn names_this_machine(head: &Parts) -> bool {
+    let in_header = || Authority::try_from(head.headers.get(HOST)?.as_bytes()).ok();
+    let Some(authority) = head.uri.authority().cloned().or_else(in_header) else { return false };
+
+    let host = authority.host().trim_matches(['[', ']']);
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
 }
 
 /// Returns a line for each Region. The agent is ready if one has answered and has not failed since.
