@@ -84,6 +84,8 @@ SCRIPTS = {
     "acceptance.grant_sync": ["MERIDIAN"],
     # Disables a key while Regions are dead, frozen or restored.
     "acceptance.disable_everywhere": ["MERIDIAN"],
+    # Unlocks keys, announces deletions, lists operators, and keeps secrets out of records and core dumps.
+    "acceptance.custody": ["MERIDIAN"],
     # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
     "acceptance.xks": ["MERIDIAN"],
     # Runs the recipes of docs/migration.md with two installed clusters and SoftHSM.

@@ -17,7 +17,7 @@ impl Member {
     /// Returns whether the value is a policy document, which may be long.
     pub(crate) fn is_policy(self) -> bool {
         let policies = [Self::POLICY, Self::REPLICA_POLICY, Self::POLICY_DOCUMENT, Self::PERMISSIONS_BOUNDARY];
-        policies.contains(&self) || self == Self::ASSUME_ROLE_POLICY_DOCUMENT
+        policies.contains(&self) || [Self::ASSUME_ROLE_POLICY_DOCUMENT, Self::FORMER_POLICY].contains(&self)
     }
 }
 
@@ -246,6 +246,7 @@ impl Member {
     pub const TRANSITIVE_TAG_KEYS: Self = Self("transitiveTagKeys");
     pub const USER_NAME: Self = Self("userName");
     pub const WITHOUT_REGIONS: Self = Self("withoutRegions");
+    pub const FORMER_POLICY: Self = Self("formerPolicy");
     pub const DATES: Self = Self("dates");
     pub const RIGHTS: Self = Self("rights");
     pub const WITNESS: Self = Self("witness");

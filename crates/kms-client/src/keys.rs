@@ -5,6 +5,7 @@ pub mod comparison;
 pub mod diff;
 pub mod matrix;
 pub mod sync;
+pub mod unlock;
 pub mod unused;
 pub mod who_can;
 

@@ -4,6 +4,7 @@ use crate::{Client, ClientError, Result, Role, text};
 use kms_proto::cluster::v1 as pb;
 use kms_types::{OperatorName, RegionName, Rights, SerialNumber};
 use serde::Serialize;
+use tonic::{Code, Response};
 
 /// The operators and revocations of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -76,13 +77,29 @@ pub async fn create(client: &Client, name: &OperatorName, rights: Rights) -> Res
     client.change(&region, client.operators(&region)?.create_operator(request)).await.map(drop)
 }
 
-/// Revokes every certificate of an operator, permanently.
+/// Revokes every certificate of an operator, permanently, and returns whether the operator was listed.
+///
+/// A name that is not listed is revoked too, because other tools may have issued a certificate that has not called yet.
 ///
 /// # Errors
-/// Fails for an unknown name and for the last administrator, or when no majority answers.
-pub async fn revoke(client: &Client, name: &OperatorName) -> Result<()> {
+/// Fails for the last administrator, or when no majority answers.
+pub async fn revoke(client: &Client, name: &OperatorName) -> Result<bool> {
     let (region, request) = (newest(client).await?, pb::RevokeOperatorRequest { name: name.to_string() });
-    client.change(&region, client.operators(&region)?.revoke_operator(request)).await.map(drop)
+    let mut service = client.operators(&region)?;
+    let revoke_if_listed = async {
+        match service.revoke_operator(request.clone()).await {
+            Err(status) if status.code() == Code::NotFound => Ok(Response::new(false)),
+            answer => answer.map(|_| Response::new(true)),
+        }
+    };
+    if client.change(&region, revoke_if_listed).await? {
+        return Ok(true);
+    }
+
+    // The control log revokes only listed names. The entry gives no access, because that needs a certificate.
+    create(client, name, Rights::Read).await?;
+    client.change(&region, service.revoke_operator(request)).await?;
+    Ok(false)
 }
 
 /// Revokes one certificate, permanently.

@@ -4,6 +4,7 @@ pub(crate) mod absence;
 mod audit_log;
 mod backup_folder;
 mod clock_differences;
+mod deletions;
 mod files;
 mod group;
 mod outlook;
@@ -19,7 +20,7 @@ mod volumes;
 mod witness_secrets;
 
 pub use files::FileDifference;
-pub use region::{AuditHead, AuditStatus, BackupFolder, FolderMerge, PeerStatus, RegionStatus};
+pub use region::{AuditHead, AuditStatus, BackupFolder, FolderMerge, PeerStatus, RegionStatus, ScheduledDeletion};
 pub use root_key::{RootKeyChange, RootKeyStage};
 pub use settings::Differences;
 pub use verdict::Finding;
@@ -156,6 +157,7 @@ impl Status {
             absence::sentences(&down_regions),
             if outlook.group.lacks_majority() { Vec::new() } else { primaries::sentences(&answers) },
             backup_folder::sentences(&answers, is_starting),
+            deletions::sentences(&answers),
             audit_log::sentences(&answers),
             settings::sentences(&answers),
             slow_links::sentences(&answers),

@@ -345,8 +345,8 @@ async fn build(
         backups: Backups { made: Arc::new(made), reached, reporter, folder: backup_folder },
         hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
         member: Membership::new(config, registration, &identity, backup_recipient.as_ref(), review),
-        identity: Identity { known: identity, lease, issuers },
-        keys: Keys { pending, missing, unacknowledged, set_aside },
+        identity: Identity { known: identity, lease, issuers, new_operators: Default::default() },
+        keys: Keys { pending, missing, unacknowledged, set_aside, last_unlock: Default::default() },
         peers: Peers { addresses, partitions: Arc::new(PeerPartitions::new(config.partition)) },
         process: Process {
             commit,

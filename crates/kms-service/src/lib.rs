@@ -51,6 +51,7 @@ mod rounds;
 mod service;
 mod sessions;
 mod slow_keys;
+mod unlock;
 mod unopened;
 mod unresolved;
 

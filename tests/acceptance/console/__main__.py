@@ -380,6 +380,14 @@ def calls_are_disturbed_from_a_regions_page_and_healing_ends_a_pause_too() -> No
 
 
 @claim
+def a_scheduled_deletion_needs_attention() -> None:
+    leaving = create(it.kms[EU])
+    it.kms[EU].schedule_key_deletion(KeyId=leaving)
+    visit("", "#attention", f"{EU} has 1 key scheduled for deletion. The next one is {leaving}")
+    it.kms[EU].cancel_key_deletion(KeyId=leaving)
+
+
+@claim
 def a_key_without_a_replica_needs_attention() -> None:
     it.alone = create(it.kms[AP], MultiRegion=True)
     it.kms[AP].create_alias(AliasName="alias/only-ap", TargetKeyId=it.orders)

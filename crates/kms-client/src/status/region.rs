@@ -91,6 +91,10 @@ pub struct RegionStatus {
     pub held_date_count: u64,
     /// Keys that the control log no longer names it for, and that wait for their return or their destruction.
     pub keys_set_aside: u64,
+    /// Keys that wait for their deletion; `None` if its version does not count them.
+    pub keys_pending_deletion: Option<u64>,
+    /// The earliest of these deletions that has a date and is not held.
+    pub next_deletion: Option<ScheduledDeletion>,
     /// Its files that are not those of the other Regions, or not its latest.
     pub file_differences: Vec<FileDifference>,
     /// Why files could not be used at the last reload.
@@ -176,6 +180,15 @@ pub struct BackupFolder {
     pub waits: bool,
     /// The last merge into this store.
     pub last_merge: Option<FolderMerge>,
+}
+
+/// The scheduled deletion of a key in one Region.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct ScheduledDeletion {
+    /// The key.
+    pub key_id: String,
+    /// When its waiting period ends, in milliseconds since 1970.
+    pub at_ms: u64,
 }
 
 /// A merge of a backup folder.
@@ -273,6 +286,8 @@ impl From<pb::StatusResponse> for RegionStatus {
             accounts: status.accounts,
             held_date_count: status.held_date_count,
             keys_set_aside: status.set_aside_count,
+            keys_pending_deletion: status.keys_pending_deletion,
+            next_deletion: status.next_deletion.map(|it| ScheduledDeletion { key_id: it.key_id, at_ms: it.at_ms }),
             file_differences: status.file_differences.into_iter().map(FileDifference::from).collect(),
             reload_faults: status.reload_faults,
             issuer_faults: status.issuer_faults,

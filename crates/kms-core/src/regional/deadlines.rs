@@ -14,6 +14,8 @@ pub(super) struct Deadlines {
     pub(super) deletions: BTreeSet<(Timestamp, KeyId)>,
     /// Ends of the waiting periods of multi-Region keys.
     pub(super) set_deletions: BTreeSet<(Timestamp, KeyId)>,
+    /// Primary keys whose waiting period begins when their replicas are gone.
+    pub(super) awaiting_replicas: BTreeSet<KeyId>,
     /// Automatic rotations of Enabled single-Region keys.
     pub(super) rotations: BTreeSet<(Timestamp, KeyId)>,
     /// Expiry of imported material, whatever the key state.
@@ -30,10 +32,13 @@ impl Deadlines {
             Lifecycle::Deleting { .. } => {
                 self.set_deletions.insert((BEGUN, key_id));
             }
+            Lifecycle::PendingReplicaDeletion { .. } => {
+                self.awaiting_replicas.insert(key_id);
+            }
             // The key set decides when a multi-Region key rotates.
             Lifecycle::Enabled if record.is_multi_region() => {}
             Lifecycle::Enabled => self.rotations.extend(record.rotation.map(|r| (r.next_at, key_id))),
-            Lifecycle::Creating | Lifecycle::Disabled | Lifecycle::PendingReplicaDeletion { .. } => {}
+            Lifecycle::Creating | Lifecycle::Disabled => {}
         }
         self.expiries.extend(expiries(record));
     }
@@ -47,10 +52,10 @@ impl Deadlines {
             Lifecycle::Deleting { .. } => {
                 self.set_deletions.remove(&(BEGUN, key_id));
             }
-            Lifecycle::Creating
-            | Lifecycle::Enabled
-            | Lifecycle::Disabled
-            | Lifecycle::PendingReplicaDeletion { .. } => {}
+            Lifecycle::PendingReplicaDeletion { .. } => {
+                self.awaiting_replicas.remove(&key_id);
+            }
+            Lifecycle::Creating | Lifecycle::Enabled | Lifecycle::Disabled => {}
         }
         if let Some(schedule) = record.rotation {
             self.rotations.remove(&(schedule.next_at, key_id));

@@ -247,6 +247,24 @@ impl RegionalState {
         keys.filter_map(|key_id| self.key(key_id)).flat_map(|record| record.dates()).collect()
     }
 
+    /// Returns the number of keys whose deletion is scheduled or has begun.
+    #[must_use]
+    pub fn pending_deletion_count(&self) -> usize {
+        let Deadlines { deletions, set_deletions, awaiting_replicas, .. } = &self.deadlines;
+        deletions.len().saturating_add(set_deletions.len()).saturating_add(awaiting_replicas.len())
+    }
+
+    /// Returns the date and the key of the earliest deletion that has not begun and is not held.
+    #[must_use]
+    pub fn next_deletion(&self) -> Option<(Timestamp, KeyId)> {
+        let is_ahead = |(at, key_id): &&(Timestamp, KeyId)| {
+            let date = KeyDate { key_id: *key_id, material_id: None, at: Some(*at) };
+            !self.is_held(&date) && self.has_date(&date)
+        };
+        let lists = [&self.deadlines.deletions, &self.deadlines.set_deletions];
+        lists.into_iter().filter_map(|list| list.iter().find(is_ahead)).min().copied()
+    }
+
     /// Returns the held dates by key, starting after `after`.
     pub fn held_dates(&self, after: Option<KeyDate>) -> impl Iterator<Item = &KeyDate> {
         use std::ops::Bound;

@@ -4,6 +4,7 @@ mod extend_lease;
 mod held_dates;
 mod key_counts;
 mod set_aside;
+mod unlock;
 
 pub(super) use key_counts::KeyCounts;
 
@@ -144,6 +145,10 @@ impl ClusterService {
             identity_extension_left_ms: lease.and_then(|lease| lease.extension_left()).map(millis),
             held_date_count: count(handles.service.published().read(|regional, _| regional.held_dates(None).count())),
             set_aside_count: count(handles.keys.set_aside.count()),
+            keys_pending_deletion: Some(count(counts.pending_deletion)),
+            next_deletion: counts
+                .next_deletion
+                .map(|(at, key_id)| pb::ScheduledDeletion { key_id: key_id.to_string(), at_ms: at.millis() }),
             file_differences: handles.member.fingerprints.differences(&state),
             accounts: handles.identity.known.principals.accounts().iter().map(ToString::to_string).collect(),
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
@@ -291,6 +296,13 @@ impl Cluster for ClusterService {
         request: Request<pb::ResolveSetAsideRequest>,
     ) -> Result<Response<pb::ResolveSetAsideResponse>, Status> {
         set_aside::resolve(&self.handles, request).await
+    }
+
+    async fn unlock_key(
+        &self,
+        request: Request<pb::UnlockKeyRequest>,
+    ) -> Result<Response<pb::UnlockKeyResponse>, Status> {
+        unlock::unlock(&self.handles, request).await
     }
 }
 

@@ -1,5 +1,6 @@
 //! The check before every gRPC call: its certificate is not revoked, and an operator has the right that the call needs.
 
+use super::new_operators;
 use super::recording::Call;
 use super::rights::{self, Need};
 use crate::node::handles::Handles;
@@ -39,6 +40,10 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
         return Err(Status::permission_denied(format!("the certificate {} is revoked", certificate.serial)));
     }
     let PeerIdentity::Operator(name, held) = &certificate.identity else { return Ok(()) };
+    if new_operators::needs_listing(handles, name) {
+        Box::pin(new_operators::list(handles, without_body(head), name, *held)).await;
+    }
+
     let (method, needed) = match method {
         Some((_, Need::Anyone | Need::OtherHolder)) => return Ok(()),
         Some((method, Need::Right(needed))) => (method, needed),
@@ -53,10 +58,13 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
     let refusal = Status::permission_denied(format!(
         "{method} needs the right `{needed}`, and the operator {name} has `{rights}`"
     ));
-    let request =
-        tonic::Request::from_parts(MetadataMap::from_headers(head.headers.clone()), head.extensions.clone(), ());
-    let recording = Call::own(method, is_reading, Elements::new()).begin(handles, &request)?;
+    let recording = Call::own(method, is_reading, Elements::new()).begin(handles, &without_body(head))?;
     recording.finish::<()>(Err(refusal)).await.map(drop)
+}
+
+/// Returns a call with what its audit record needs.
+fn without_body(head: &Parts) -> tonic::Request<()> {
+    tonic::Request::from_parts(MetadataMap::from_headers(head.headers.clone()), head.extensions.clone(), ())
 }
 
 /// Returns whether the caller of an admitted call is an operator with the permission `admin`.

@@ -22,27 +22,26 @@ impl OperatorsService {
     pub(super) const fn new(handles: Arc<Handles>) -> Self {
         Self { handles }
     }
+}
 
-    async fn change(&self, body: OperatorBody) -> Result<(), Status> {
-        let full = match body {
-            OperatorBody::RevokeSerial(_) => (REVOKED_SERIALS_MAX, "revoked certificates"),
-            OperatorBody::Create(..) | OperatorBody::Revoke(_) => (OPERATORS_MAX, "operators"),
-        };
-        let committed = self.handles.control.propose(ControlBody::Operators(body)).await;
-        Err(match committed.map_err(|error| from_control_log(&error))?.outcome {
-            ControlOutcome::Done => return Ok(()),
-            ControlOutcome::Refused(Refusal::PrincipalExists) => {
-                Status::already_exists("an operator of this name has other rights or is revoked; choose another name")
-            }
-            ControlOutcome::Refused(Refusal::PrincipalNotFound) => {
-                Status::not_found("there is no operator of this name")
-            }
-            ControlOutcome::Refused(Refusal::IdentityLimit) => {
-                Status::failed_precondition(format!("the cluster has {0} {1}, and the limit is {0}", full.0, full.1))
-            }
-            ControlOutcome::Refused(refusal) => Status::failed_precondition(refusal.to_string()),
-        })
-    }
+/// Changes the operators or the revocations in the control log.
+pub(super) async fn change(handles: &Handles, body: OperatorBody) -> Result<(), Status> {
+    let full = match body {
+        OperatorBody::RevokeSerial(_) => (REVOKED_SERIALS_MAX, "revoked certificates"),
+        OperatorBody::Create(..) | OperatorBody::Revoke(_) => (OPERATORS_MAX, "operators"),
+    };
+    let committed = handles.control.propose(ControlBody::Operators(body)).await;
+    Err(match committed.map_err(|error| from_control_log(&error))?.outcome {
+        ControlOutcome::Done => return Ok(()),
+        ControlOutcome::Refused(Refusal::PrincipalExists) => {
+            Status::already_exists("an operator of this name has other rights or is revoked; choose another name")
+        }
+        ControlOutcome::Refused(Refusal::PrincipalNotFound) => Status::not_found("there is no operator of this name"),
+        ControlOutcome::Refused(Refusal::IdentityLimit) => {
+            Status::failed_precondition(format!("the cluster has {0} {1}, and the limit is {0}", full.0, full.1))
+        }
+        ControlOutcome::Refused(refusal) => Status::failed_precondition(refusal.to_string()),
+    })
 }
 
 impl Operators for OperatorsService {
@@ -55,7 +54,7 @@ impl Operators for OperatorsService {
         let create = async |asked: pb::CreateOperatorRequest| {
             let (name, rights) =
                 (OperatorName::parse(&asked.name).map_err(invalid)?, Rights::parse(&asked.rights).map_err(invalid)?);
-            self.change(OperatorBody::Create(name, rights)).await.map(|()| pb::CreateOperatorResponse {})
+            change(&self.handles, OperatorBody::Create(name, rights)).await.map(|()| pb::CreateOperatorResponse {})
         };
         Call::change("CreateOperator", shown).make(&self.handles, request, create).await
     }
@@ -97,7 +96,7 @@ impl Operators for OperatorsService {
         let shown = Elements::new().text(Member::NAME, request.get_ref().name.clone());
         let revoke = async |asked: pb::RevokeOperatorRequest| {
             let name = OperatorName::parse(&asked.name).map_err(invalid)?;
-            self.change(OperatorBody::Revoke(name)).await.map(|()| pb::RevokeOperatorResponse {})
+            change(&self.handles, OperatorBody::Revoke(name)).await.map(|()| pb::RevokeOperatorResponse {})
         };
         Call::change("RevokeOperator", shown).make(&self.handles, request, revoke).await
     }
@@ -116,7 +115,7 @@ impl Operators for OperatorsService {
                     "this is the certificate of this call; use another one to revoke it",
                 ));
             }
-            self.change(OperatorBody::RevokeSerial(serial)).await.map(|()| pb::RevokeCertificateResponse {})
+            change(&self.handles, OperatorBody::RevokeSerial(serial)).await.map(|()| pb::RevokeCertificateResponse {})
         };
         Call::change("RevokeCertificate", shown).make(&self.handles, request, revoke).await
     }

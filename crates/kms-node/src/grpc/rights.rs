@@ -32,6 +32,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Cluster", READ, &["ListKeys", "DescribeKey", "Sync", "ListHeldDates", "ListSetAside"]),
     ("meridian.cluster.v1.Cluster", FAILOVER, &["ActivateRotation"]),
     ("meridian.cluster.v1.Cluster", ADMIN, &["AcceptRestored", "ExtendLease", "ResolveHeldDates", "ResolveSetAside"]),
+    ("meridian.cluster.v1.Cluster", ADMIN, &["UnlockKey"]),
     ("meridian.cluster.v1.Copies", READ, &["CountCopies", "PlanLoss", "AwaitDestruction"]),
     ("meridian.cluster.v1.Drills", FAILOVER, &["SignReport", "CreateDrillUser", "PutDrillPolicy", "DeleteDrillUser"]),
     ("meridian.cluster.v1.Failover", READ, &["PlanPromotions"]),

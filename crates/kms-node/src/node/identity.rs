@@ -18,4 +18,6 @@ pub(crate) struct Identity {
     pub(crate) lease: Arc<StoredLease>,
     /// The keys of identity providers.
     pub(crate) issuers: Arc<Issuers>,
+    /// The operators that this Region has lately tried to list.
+    pub(crate) new_operators: crate::grpc::NewOperators,
 }

@@ -12,13 +12,15 @@ pub(crate) mod unacknowledged;
 pub(crate) mod unreachable_primaries;
 pub(crate) mod workers;
 
+use kms_types::Timestamp;
 use missing_material::MissingMaterial;
+use parking_lot::Mutex;
 use reconciler::PendingKeys;
 use set_aside::SetAside;
 use std::sync::Arc;
 use unacknowledged::Unacknowledged;
 
-/// The keys for which work is outstanding.
+/// The keys for which work is outstanding, or that need an operator's attention.
 #[derive(Debug)]
 pub(crate) struct Keys {
     /// Keys that the reconciler has yet to check.
@@ -29,4 +31,6 @@ pub(crate) struct Keys {
     pub(crate) unacknowledged: Arc<Unacknowledged>,
     /// Keys that wait for their return or their destruction.
     pub(crate) set_aside: Arc<SetAside>,
+    /// When an operator last asked to unlock a key since the start.
+    pub(crate) last_unlock: Mutex<Option<Timestamp>>,
 }

@@ -49,6 +49,16 @@ fn observe(node: &super::handles::Handles) -> String {
     });
     gauge("meridian_keys", "Keys of this Region", keys);
     gauge("meridian_multi_region_keys", "Multi-Region keys of this Region", multi_region);
+    gauge(
+        "meridian_keys_pending_deletion",
+        "Keys of this Region that wait for their deletion",
+        node.service.published().read(|regional, _| regional.pending_deletion_count()),
+    );
+    gauge(
+        "meridian_key_unlocked_timestamp_seconds",
+        "Unix time at which an operator last asked to unlock a key in this Region; 0 if none has since the start",
+        node.keys.last_unlock.lock().map_or(0, |at| at.millis() / 1_000),
+    );
     gauge("meridian_rotations_staged", "Rotations in progress among the keys of this Region", staged);
     gauge(
         "meridian_pending_steps",

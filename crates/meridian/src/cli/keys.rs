@@ -4,6 +4,7 @@ mod credentials;
 mod diff;
 mod lines;
 mod sync;
+mod unlock;
 mod unused;
 mod who_can;
 
@@ -82,6 +83,7 @@ Exit codes: 0 no differences   1 differences   69 a Region could not be compared
         key: String,
     },
     Disable(disable::DisableArgs),
+    Unlock(unlock::UnlockArgs),
 }
 
 pub(crate) fn run(args: KeysArgs) -> anyhow::Result<()> {
@@ -118,6 +120,7 @@ pub(crate) fn run(args: KeysArgs) -> anyhow::Result<()> {
                 Ok(())
             }
             KeysCommand::Disable(asked) => disable::run(&client, &asked, args.output).await,
+            KeysCommand::Unlock(asked) => unlock::run(&client, &asked, region.as_ref(), args.output).await,
         }
     })
 }

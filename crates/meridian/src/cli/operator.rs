@@ -66,6 +66,8 @@ enum OperatorCommand {
         output: Format,
     },
     /// Refuse every certificate of an operator from now on. The name cannot be used again.
+    ///
+    /// A name that is not listed is revoked too, but the exit code is 1, because it may be misspelt.
     #[command(after_help = "Examples:
   meridian operator revoke on-call --cluster prod")]
     Revoke {
@@ -104,7 +106,15 @@ pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
         }
         OperatorCommand::Revoke { name, yes } => {
             confirm(&format!("Revoke the operator {name} permanently?"), yes)?;
-            runtime.block_on(operators::revoke(&args.cluster.connect()?, &name))?;
+            let was_listed = runtime.block_on(operators::revoke(&args.cluster.connect()?, &name))?;
+            // A misspelt name must not look like the end of somebody's access.
+            if !was_listed {
+                return Err(Failure::failed(format!(
+                    "there is no operator {name} in the list. That name is revoked now, in case other tools have issued a \
+                     certificate for it. If you meant another operator, it still has access: see `meridian operator list`"
+                ))
+                .into());
+            }
             output::line(format_args!("The operator {name} is revoked."));
         }
     }

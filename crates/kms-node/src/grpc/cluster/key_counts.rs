@@ -5,6 +5,7 @@ use crate::node::handles::Handles;
 use crate::node::keys::unreachable_primaries;
 use kms_control::PeerProbe;
 use kms_core::control::KeySet;
+use kms_types::{KeyId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,6 +23,10 @@ pub(crate) struct KeyCounts {
     pub(super) least_living_holders: Option<usize>,
     /// Keys with a rotation in progress.
     pub(super) staged: usize,
+    /// Keys that wait for their deletion.
+    pub(super) pending_deletion: usize,
+    /// The date and the key of the next deletion.
+    pub(super) next_deletion: Option<(Timestamp, KeyId)>,
     /// Keys with material that is on this disk only, and in no backup.
     pub(super) without_backup: usize,
     /// For each Region that this one does not reach, the keys whose primary Region that is.
@@ -51,6 +56,8 @@ impl KeyCounts {
                 key_sets: control.key_sets().count(),
                 least_living_holders: control.key_sets().filter_map(living).min(),
                 staged: held().filter(|set| set.staged().is_some()).count(),
+                pending_deletion: regional.pending_deletion_count(),
+                next_deletion: regional.next_deletion(),
                 without_backup,
                 by_unreachable_primary,
             }

@@ -7,7 +7,7 @@ use crate::node::handles::Handles;
 use kms_core::regional::GrantConstraints;
 use kms_proto::cluster::v1 as pb;
 use kms_service::{Identity, KeyAccess, ProposedGrant, ProposedKey, Service};
-use kms_types::{GrantId, GrantOperation};
+use kms_types::{GrantId, GrantOperation, KeyArn};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(super) fn list(
 ) -> Result<pb::ListKeyAccessResponse, Status> {
     let service = &handles.service;
     let found = service.find_published(&request.key_id).map_err(|error| from_kms(&error))?;
-    let proposed = request.proposed.map(proposed_key).transpose()?;
+    let proposed = request.proposed.map(|key| proposed_key(key, &found.arn)).transpose()?;
     let only = proposed.as_ref().and_then(|proposed| service.changed_grants(&found, proposed));
     let is_compared = proposed.is_some();
     let snapshot = |proposed| {
@@ -91,12 +91,14 @@ fn entries(service: &Service, key: &KeyAccess, arn: &str, identities: &[Arc<Iden
     entries.collect()
 }
 
-fn proposed_key(key: pb::ProposedKey) -> Result<ProposedKey, Status> {
+fn proposed_key(key: pb::ProposedKey, arn: &KeyArn) -> Result<ProposedKey, Status> {
+    let policy =
+        if key.default_policy { kms_policy::default_key_policy(arn.partition, &arn.account) } else { key.policy };
     let revoked = key.revoked_grant_ids.iter().map(|grant_id| GrantId::parse(grant_id).map_err(invalid));
     Ok(ProposedKey {
         revoked_grants: revoked.collect::<Result<_, _>>()?,
         new_grants: key.new_grants.into_iter().map(proposed_grant).collect::<Result<_, _>>()?,
-        policy: Some(key.policy).filter(|policy| !policy.is_empty()),
+        policy: Some(policy).filter(|policy| !policy.is_empty()),
         tags: key.tags,
         aliases: key.aliases,
     })

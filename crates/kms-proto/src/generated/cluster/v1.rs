@@ -310,6 +310,12 @@ pub struct StatusResponse {
     /// Keys that are set aside; see ListSetAside.
     #[prost(uint64, tag = "50")]
     pub set_aside_count: u64,
+    /// Keys whose deletion is scheduled, including primary keys that wait for their replicas. Absent before 1.0.
+    #[prost(uint64, optional, tag = "320")]
+    pub keys_pending_deletion: ::core::option::Option<u64>,
+    /// The earliest of these deletions that has a date and is not held.
+    #[prost(message, optional, tag = "321")]
+    pub next_deletion: ::core::option::Option<ScheduledDeletion>,
     /// The node's files that are not those of the other Regions, or not the Region's latest.
     #[prost(message, repeated, tag = "51")]
     pub file_differences: ::prost::alloc::vec::Vec<FileDifference>,
@@ -695,6 +701,26 @@ pub struct ResolveSetAsideRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResolveSetAsideResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ScheduledDeletion {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// When the waiting period ends.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnlockKeyRequest {
+    /// Key ID, key ARN, or an alias of the answering Region.
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnlockKeyResponse {
+    /// The policy that was replaced, as GetKeyPolicy would have shown it.
+    #[prost(string, tag = "1")]
+    pub former_policy: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Verdict {
     /// Worst first. A healthy Region has none.
@@ -799,6 +825,12 @@ pub mod cluster_client {
         ) -> rpc::Reply<'_, super::ResolveSetAsideResponse> {
             self.0.unary("/meridian.cluster.v1.Cluster/ResolveSetAside", request)
         }
+        pub fn unlock_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnlockKeyRequest>,
+        ) -> rpc::Reply<'_, super::UnlockKeyResponse> {
+            self.0.unary("/meridian.cluster.v1.Cluster/UnlockKey", request)
+        }
     }
 }
 pub mod cluster_server {
@@ -849,6 +881,10 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::ResolveSetAsideRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ResolveSetAsideResponse>>> + Send;
+        fn unlock_key(
+            &self,
+            request: tonic::Request<super::UnlockKeyRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::UnlockKeyResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Cluster>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -882,6 +918,9 @@ pub mod cluster_server {
                 }
                 "/meridian.cluster.v1.Cluster/ResolveSetAside" => {
                     call.unary(it, |it, request| Box::pin(it.resolve_set_aside(request)))
+                }
+                "/meridian.cluster.v1.Cluster/UnlockKey" => {
+                    call.unary(it, |it, request| Box::pin(it.unlock_key(request)))
                 }
 
                 _ => rpc::unknown_method(),
@@ -5223,6 +5262,9 @@ pub struct ProposedKey {
     pub new_grants: ::prost::alloc::vec::Vec<KeyGrant>,
     #[prost(string, repeated, tag = "5")]
     pub revoked_grant_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Use the default policy of the key's account, in place of `policy`. A node of version 0.5 or earlier ignores this.
+    #[prost(bool, tag = "6")]
+    pub default_policy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListKeyAccessResponse {

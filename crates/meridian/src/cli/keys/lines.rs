@@ -3,10 +3,21 @@
 use crate::exit::Failure;
 use crate::output;
 use kms_client::keys::Silent;
+use kms_client::keys::who_can::Access;
 
 /// Prints an indented value with its label. The value is never shortened, and cannot control the terminal.
 pub(super) fn detail(label: &str, value: &str) {
     output::line(format_args!("  {label:<14} {}", value.replace(char::is_control, "\u{fffd}")));
+}
+
+/// Prints who gains and who loses access by a change.
+pub(super) fn changed_access(gains: &[Access], losses: &[Access]) {
+    for (label, entries) in [("Gains access", gains), ("Loses access", losses)] {
+        for entry in entries {
+            detail(label, &format!("{}: {}", entry.principal, output::list(&entry.operations, ", ")));
+            entry.conditions.iter().for_each(|condition| detail("  if", condition));
+        }
+    }
 }
 
 /// Returns a key's ID with its aliases.

@@ -1,7 +1,7 @@
 //! `meridian keys sync` and `meridian keys replicate`: show a plan, ask, and carry it out.
 
 use super::credentials;
-use super::lines::{detail, key_name, require_all};
+use super::lines::{changed_access, detail, key_name, require_all};
 use crate::cli::confirm::confirm;
 use crate::exit::Failure;
 use crate::output::{self, Format};
@@ -245,12 +245,7 @@ fn print_plan(plan: &Plan) {
         let others: String = also_from.iter().flat_map(|source| [", ", source]).collect();
         output::line(format_args!("\n{} from {from}{others} to {region}", key_name(key_id, aliases)));
         steps.iter().for_each(|step| detail(step.operation(), &step.summary()));
-        for (label, entries) in [("Gains access", &effect.gains), ("Loses access", &effect.losses)] {
-            for entry in entries {
-                detail(label, &format!("{}: {}", entry.principal, output::list(&entry.operations, ", ")));
-                entry.conditions.iter().for_each(|condition| detail("  if", condition));
-            }
-        }
+        changed_access(&effect.gains, &effect.losses);
         let mut deletes_alias = false;
         for step in steps {
             if let Step::DeleteAlias(alias) = step {
