@@ -16,6 +16,7 @@ tests:
       - {series: 'meridian_requests_total{job="meridian", instance="us", operation="Encrypt", outcome="Success"}', values: "0+3000x40"}
     alert_rule_test:
       - {eval_time: 15m, alertname: MeridianRegionDown}
+      - {eval_time: 15m, alertname: MeridianNoTargets}
       - {eval_time: 15m, alertname: MeridianNoLeader}
       - {eval_time: 15m, alertname: MeridianRegionBehind}
       - {eval_time: 15m, alertname: MeridianAuditRefusesRequests}
@@ -115,6 +116,76 @@ tests:
               summary: "eu does not reach Region us-east-1"
               description: "If the Region itself answers, check the network between the two."
               runbook: "docs/alerts.md#two-regions-do-not-reach-each-other"
+  - name: a Region whose target vanishes, beside a cluster whose dead Region keeps its target
+    interval: 30s
+    input_series:
+      - {series: 'up{job="meridian", kms_cluster="pods", instance="us-east-1"}', values: "1x3 stale"}
+      - {series: 'up{job="meridian", kms_cluster="pods", instance="eu-west-1"}', values: "1x20"}
+      - {series: 'up{job="meridian", kms_cluster="pods", instance="sa-east-1"}', values: "1x20"}
+      - {series: 'meridian_peer_reachable{job="meridian", kms_cluster="pods", instance="eu-west-1", region="us-east-1"}', values: "1x3 0x16"}
+      - {series: 'meridian_peer_reachable{job="meridian", kms_cluster="pods", instance="eu-west-1", region="sa-east-1"}', values: "1x20"}
+      - {series: 'meridian_peer_reachable{job="meridian", kms_cluster="pods", instance="sa-east-1", region="us-east-1"}', values: "1x9 0x10"}
+      - {series: 'meridian_peer_reachable{job="meridian", kms_cluster="pods", instance="sa-east-1", region="eu-west-1"}', values: "1x20"}
+      - {series: 'up{job="meridian", kms_cluster="machines", instance="us:8731"}', values: "1x3 0x16"}
+      - {series: 'up{job="meridian", kms_cluster="machines", instance="eu:8731"}', values: "1x20"}
+      - {series: 'meridian_peer_reachable{job="meridian", kms_cluster="machines", instance="eu:8731", region="us-east-1"}', values: "1x3 0x16"}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: MeridianRegionMissing}
+      - eval_time: 6m
+        alertname: MeridianRegionMissing
+        exp_alerts:
+          - exp_labels: {severity: critical, kms_cluster: pods, region: us-east-1}
+            exp_annotations:
+              summary: "Region us-east-1 has no target, and no other Region reaches it"
+              description: "In Kubernetes, the Region has no running pod. The other Regions still work; `meridian status` shows how many more can fail."
+              runbook: "docs/alerts.md#a-region-has-no-target"
+  - name: the last target vanishes
+    interval: 30s
+    input_series:
+      - {series: 'up{job="meridian", instance="us"}', values: "1x3 stale"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: MeridianNoTargets}
+      - eval_time: 3m
+        alertname: MeridianNoTargets
+        exp_alerts:
+          - exp_labels: {severity: critical, job: meridian}
+            exp_annotations:
+              summary: "Prometheus has no target of any Region"
+              description: "No Region has a running pod, or Prometheus does not discover them. No other alert can fire."
+              runbook: "docs/alerts.md#a-region-has-no-target"
+  - name: a deletion is scheduled and cancelled
+    interval: 30s
+    input_series:
+      - {series: 'meridian_keys_pending_deletion{job="meridian", instance="us"}', values: "0x3 2x5 0x5"}
+      - {series: 'meridian_keys_pending_deletion{job="meridian", instance="eu"}', values: "0x15"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: MeridianKeyDeletionScheduled}
+      - eval_time: 2m
+        alertname: MeridianKeyDeletionScheduled
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us}
+            exp_annotations:
+              summary: "2 keys in us are scheduled for deletion"
+              description: "After its date, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
+              runbook: "docs/compromised-key.md#cancel-a-deletion"
+      - {eval_time: 6m, alertname: MeridianKeyDeletionScheduled}
+  - name: a key is unlocked after two minutes
+    interval: 1m
+    input_series:
+      - {series: 'meridian_key_unlocked_timestamp_seconds{job="meridian", instance="us"}', values: "0 0 120x62"}
+      - {series: 'meridian_key_unlocked_timestamp_seconds{job="meridian", instance="eu"}', values: "0x64"}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: MeridianKeyUnlocked}
+      - eval_time: 2m
+        alertname: MeridianKeyUnlocked
+        exp_alerts: &unlocked
+          - exp_labels: {severity: critical, job: meridian, instance: us}
+            exp_annotations:
+              summary: "an operator has unlocked a key in us"
+              description: "`meridian keys unlock` has replaced the key's policy by its account's default policy. The audit log names the operator and the key."
+              runbook: "docs/security.md#unlock-a-key"
+      - {eval_time: 61m, alertname: MeridianKeyUnlocked, exp_alerts: *unlocked}
+      - {eval_time: 62m, alertname: MeridianKeyUnlocked}
   - name: keys whose primary Region is cut off
     interval: 30s
     input_series:

@@ -20,6 +20,27 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           description: "The Region's node is down or cannot be reached. The other Regions still work; `meridian status` shows how many more can fail."
           runbook: "docs/failover.md"
+      - alert: MeridianRegionMissing
+        # Service discovery drops the target of a Region without a pod, so `up` cannot be 0. No Region reaches it then,
+        # and there are fewer targets than members.
+        expr: |
+          max by (kms_cluster, region) (label_replace(meridian_peer_reachable{job="meridian"}, "region", "$1", "exported_region", "(.+)")) == 0
+            and on (kms_cluster) count by (kms_cluster) (up{job="meridian"})
+              <= max by (kms_cluster) (count by (kms_cluster, instance) (meridian_peer_reachable{job="meridian"}))
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Region {{ $labels.region }} has no target, and no other Region reaches it"
+          description: "In Kubernetes, the Region has no running pod. The other Regions still work; `meridian status` shows how many more can fail."
+          runbook: "docs/alerts.md#a-region-has-no-target"
+      - alert: MeridianNoTargets
+        expr: absent(up{job="meridian"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has no target of any Region"
+          description: "No Region has a running pod, or Prometheus does not discover them. No other alert can fire."
+          runbook: "docs/alerts.md#a-region-has-no-target"
       - alert: MeridianRegionUnhealthy
         expr: meridian_finding{job="meridian"} == 1
         for: 2m
@@ -116,6 +137,20 @@ groups:
           summary: "imported material in {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "The key then changes to PendingImport. Import the same material again with a later expiry."
           runbook: "docs/alerts.md#imported-material-expires"
+      - alert: MeridianKeyDeletionScheduled
+        expr: meridian_keys_pending_deletion{job="meridian"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} keys in {{ $labels.instance }} are scheduled for deletion"
+          description: "After its date, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
+          runbook: "docs/compromised-key.md#cancel-a-deletion"
+      - alert: MeridianKeyUnlocked
+        expr: time() - (meridian_key_unlocked_timestamp_seconds{job="meridian"} > 0) < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: "an operator has unlocked a key in {{ $labels.instance }}"
+          description: "`meridian keys unlock` has replaced the key's policy by its account's default policy. The audit log names the operator and the key."
+          runbook: "docs/security.md#unlock-a-key"
       - alert: MeridianResidencyRefused
         expr: meridian_residency_refused_keys{job="meridian"} > 0
         labels: {severity: warning}
