@@ -24,6 +24,12 @@ EVERYTHING = REQUIRED | {
     "serviceMonitor": {"enabled": True},
     "prometheusRule": {"enabled": True},
 }
+# The paths of docs/sizing.md, by the container that copies to them.
+BUCKET_PATHS = {
+    "backups": "/var/backups/meridian",
+    "archive": "/var/archive/meridian",
+    "mirror-archive": "/var/archive/meridian-mirror",
+}
 
 temporary = tempfile.TemporaryDirectory()
 work = Path(temporary.name)
@@ -190,8 +196,46 @@ def archives_get_volumes_and_a_job_beside_each_pod_copies_them_as_the_timer_does
         equal(claims_of(job), claims)
         equal([it["command"] for it in job["containers"]], [["/bin/sh", "-c", script, "copy-to-bucket"]] * len(claims))
         for container in job["containers"]:
-            equal(container["args"], ["/source", f"bucket:{container['name']}"])
+            equal(container["args"], ["/source", f"bucket:{BUCKET_PATHS[container['name']]}"])
             equal([it["mountPath"] for it in container["volumeMounts"] if not it.get("readOnly")], ["/tmp"])
+
+
+@claim
+def the_node_the_mirror_and_the_jobs_take_the_same_settings_and_their_own_resources() -> None:
+    shared = {"priorityClassName": "high", "nodeSelector": {"pool": "kms"}, "tolerations": [{"operator": "Exists"}]}
+    affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}, "podAntiAffinity": {}}
+    values = {
+        "affinity": affinity,
+        "podLabels": {"team": "keys"},
+        "podAnnotations": {"note": "1"},
+        "resources": {"limits": {"memory": "3Gi"}},
+        "auditMirror": {"existingSecret": "mirror", "resources": {"limits": {"memory": "2Gi"}}},
+        "bucket": {"existingSecret": "rclone", "resources": {"limits": {"memory": "1Gi"}}},
+    }
+    resources = render("kms", chart, values=REQUIRED | shared | values)
+
+    node = find(resources, "StatefulSet", "kms")["template"]
+    mirror = find(resources, "StatefulSet", "kms-mirror")["template"]
+    job = find(resources, "CronJob", "kms-bucket")["jobTemplate"]["spec"]
+    for pod, memory in [(node, "3Gi"), (mirror, "2Gi"), (job["template"], "1Gi")]:
+        equal({name: pod["spec"].get(name) for name in shared}, shared)
+        equal(pod["spec"]["affinity"]["nodeAffinity"], affinity["nodeAffinity"])
+        equal((pod["metadata"]["labels"]["team"], pod["metadata"]["annotations"]), ("keys", {"note": "1"}))
+        equal(pod["spec"]["containers"][0]["resources"]["limits"], {"memory": memory})
+
+    equal(node["spec"]["affinity"], affinity)
+    holds(mirror["spec"]["affinity"]["podAntiAffinity"], "the mirror keeps its own affinity")
+    equal(sorted(job["template"]["spec"]["affinity"]), ["nodeAffinity", "podAffinity"])
+    holds(job["ttlSecondsAfterFinished"] < 3600, "a finished Job is deleted before the next one starts")
+
+
+@claim
+def the_instance_of_the_metrics_is_the_region() -> None:
+    unnamed = REQUIRED | {"serviceMonitor": {"enabled": True}}
+    for values, name in [(unnamed | {"region": "us-east-1"}, "us-east-1"), (EVERYTHING, "eu-west-1"), (unnamed, "kms")]:
+        [endpoint] = find(render("kms", chart, values=values), "ServiceMonitor", "kms")["endpoints"]
+        equal(endpoint["relabelings"][-1], {"action": "replace", "targetLabel": "instance", "replacement": name})
+    holds("Set region." in notes(unnamed), "the notes warn of a Region without a name")
 
 
 @claim
@@ -199,8 +243,8 @@ def the_recipe_exposes_every_endpoint_that_it_writes() -> None:
     section = (ROOT / "docs/containers.md").read_text().split("\n## Kubernetes\n")[1].replace("\\\n", "")
     for command in re.findall(r"^meridian (.*)", section, re.MULTILINE):
         call(Path(sys.argv[1]).resolve(), *shlex.split(command), **options)
-    [install] = re.findall(r"^helm install (.*)", section, re.MULTILINE)
-    resources = render(*shlex.split(install), values={})
+    [install] = re.findall(r"^ *helm --kube-context \$region install (.*)", section, re.MULTILINE)
+    resources = render(*shlex.split(install.replace("$region", "us-east-1")), values={})
     api, peer = find(resources, "Service", "meridian"), find(resources, "Service", "meridian-peer")
     equal((api["type"], api["externalTrafficPolicy"], peer["type"]), ("LoadBalancer", "Local", "LoadBalancer"))
     clients = [{"ipBlock": {"cidr": network}} for network in api["loadBalancerSourceRanges"]]

@@ -52,6 +52,8 @@ def the_image_has_the_program_and_no_shell() -> None:
     print(f"        {version}, {size / 1e6:.1f} MB")
     holds(size - Path(sys.argv[1]).stat().st_size < 5e6, "the image has little besides the program")
     holds(attempt("docker", "run", "--rm", "--entrypoint=sh", IMAGE, "-c", "true").returncode != 0, "it has no shell")
+    for program in ["tar", "sleep"]:
+        call("docker", "run", "--rm", "--network=none", *HARDENED, f"--entrypoint={program}", IMAGE, "--version")
     if PREBUILT:
         print("        commit and function names NOT checked: the program is prebuilt")
         return

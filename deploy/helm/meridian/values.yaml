@@ -16,6 +16,10 @@ image:
 # Required: the Secret with the Region's directory from `meridian init` or `meridian region add`.
 existingSecret: ""
 
+# The Region's name, as in node.toml. The ServiceMonitor makes it the label `instance`, by which alerts and panels name
+# the Region. Default: tls.certManager.region, or else the name of the resources.
+region: ""
+
 # Keys of node.toml that take precedence over the file in the Secret, such as `log: {filter: debug}`.
 settings: {}
 
@@ -116,6 +120,8 @@ auditMirror:
     size: 500Gi
     storageClass: ""
     existingClaim: ""
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
 
 # A CronJob that copies the backup folder and the archives to a bucket (docs/sizing.md). The bucket must not be encrypted
 # with this cluster's keys.
@@ -125,6 +131,9 @@ bucket:
   schedule: "17 * * * *"
   # The image needs a shell and its basic commands besides rclone.
   image: docker.io/rclone/rclone:1.73.3
+  # For each container. A Job has one for each folder.
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
 
 # A Region is one pod, so an eviction stops the Region. With 0, a drain waits until you delete the pod.
 disruptionBudget:
@@ -155,7 +164,7 @@ prometheusRule:
 # Adds CAP_IPC_LOCK, which keeps keys out of swap. The pod security levels restricted and baseline forbid it.
 lockMemory: false
 
-# Additions to the pod in Kubernetes' own form, for example for an HSM's module, its settings and its client daemon.
+# Additions to the node's pod in Kubernetes' own form, for example for an HSM's module, its settings and its client daemon.
 extraEnv: []
 extraEnvFrom: []
 extraVolumes: []
@@ -163,10 +172,14 @@ extraVolumeMounts: []
 extraInitContainers: []
 extraContainers: []
 
+# For the node. The mirror and the Jobs have auditMirror.resources and bucket.resources.
 resources:
   requests: {cpu: 250m, memory: 256Mi}
 # Must exceed limits.shutdown_drain_ms, which the chart sets to 5 s, by 20 s.
 terminationGracePeriodSeconds: 30
+
+# The remaining values apply to the pods of the node, the mirror and the Jobs.
+
 # Set an ID to null where the platform assigns it.
 podSecurityContext:
   runAsUser: 65532
@@ -178,4 +191,5 @@ podLabels: {}
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []
+# The mirror and the Jobs take only nodeAffinity, because they have their own affinity to the node's pod.
 affinity: {}

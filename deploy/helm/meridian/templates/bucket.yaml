@@ -1,6 +1,6 @@
 {{- if (.Values.bucket).existingSecret }}
 {{- $node := include "meridian.name" . }}
-{{- /* For each StatefulSet, its claims by the name of their folder in the bucket. */}}
+{{- /* For each StatefulSet, its claims by the name of the container that copies them. */}}
 {{- $owners := dict }}
 {{- if .Values.backups.enabled }}
 {{- $_ := set $owners $node (dict "backups" (printf "backups-%s-0" $node)) }}
@@ -10,7 +10,12 @@
 {{- $_ := set $owners $name (merge $claims (get $owners $name | default dict)) }}
 {{- end }}
 {{- if not $owners }}{{ fail "bucket has nothing to copy: enable backups, or set a retention to archive" }}{{ end }}
+{{- /* The same paths in the bucket as with the timer of the Debian package. */}}
+{{- $paths := dict "backups" "/var/backups/meridian" "archive" "/var/archive/meridian" "mirror-archive" "/var/archive/meridian-mirror" }}
 {{- range $owner, $claims := $owners }}
+{{- $labels := dict "app.kubernetes.io/name" "meridian-bucket" "app.kubernetes.io/instance" $owner }}
+{{- $ownerLabels := dict "app.kubernetes.io/name" (eq $owner $node | ternary "meridian" "meridian-mirror") "app.kubernetes.io/instance" $owner }}
+{{- $affinity := include "meridian.beside" $ownerLabels | fromYaml }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -22,40 +27,17 @@ spec:
   schedule: {{ quote $.Values.bucket.schedule }}
   concurrencyPolicy: Forbid
   jobTemplate:
+    metadata:
+      labels: {{- toYaml $labels | nindent 8 }}
     spec:
+      # The pod of a finished Job keeps its claims from being deleted.
+      ttlSecondsAfterFinished: 1800
       backoffLimit: 1
       # A copy that hangs must not block the following ones. The next run continues with the files that are missing.
       activeDeadlineSeconds: 21600
       template:
-        metadata:
-          labels: {app.kubernetes.io/name: meridian-bucket, app.kubernetes.io/instance: {{ quote $owner }}}
-        spec:
+        {{- include "meridian.pod" (dict "root" $ "labels" (toYaml $labels) "affinity" $affinity) | nindent 8 }}
           restartPolicy: Never
-          automountServiceAccountToken: false
-          enableServiceLinks: false
-          securityContext:
-            runAsNonRoot: true
-            seccompProfile: {type: RuntimeDefault}
-            fsGroupChangePolicy: OnRootMismatch
-            {{- with $.Values.podSecurityContext }}{{ toYaml . | nindent 12 }}{{ end }}
-          {{- with $.Values.image.pullSecrets }}
-          imagePullSecrets:
-            {{- range . }}
-            - name: {{ quote . }}
-            {{- end }}
-          {{- end }}
-          {{- with $.Values.tolerations }}
-          tolerations: {{- toYaml . | nindent 12 }}
-          {{- end }}
-          # Only pods on one Kubernetes node can share a claim with ReadWriteOnce.
-          affinity:
-            podAffinity:
-              requiredDuringSchedulingIgnoredDuringExecution:
-                - topologyKey: kubernetes.io/hostname
-                  labelSelector:
-                    matchLabels:
-                      app.kubernetes.io/name: {{ eq $owner $node | ternary "meridian" "meridian-mirror" }}
-                      app.kubernetes.io/instance: {{ quote $owner }}
           containers:
             {{- range $folder, $_ := $claims }}
             - name: {{ $folder }}
@@ -66,12 +48,11 @@ spec:
                 - |
                   {{- $.Files.Get "files/copy-to-bucket" | trim | nindent 18 }}
                 - copy-to-bucket
-              args: [/source, "bucket:{{ $folder }}"]
+              args: [/source, "bucket:{{ get $paths $folder }}"]
               env:
                 - {name: RCLONE_CONFIG, value: /etc/rclone/rclone.conf}
               terminationMessagePolicy: FallbackToLogsOnError
-              resources:
-                requests: {cpu: 50m, memory: 64Mi}
+              resources: {{- toYaml $.Values.bucket.resources | nindent 16 }}
               securityContext:
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true

@@ -1,6 +1,8 @@
 {{- if .Values.auditMirror.existingSecret }}
 {{- $name := include "meridian.mirrorName" . }}
 {{- $hasArchive := eq .Values.auditMirror.retention "archive" }}
+{{- $labels := dict "app.kubernetes.io/name" "meridian-mirror" "app.kubernetes.io/instance" $name }}
+{{- $affinity := include "meridian.apartFromNodes" . | fromYaml }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,32 +14,9 @@ spec:
   serviceName: {{ quote $name }}
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {app.kubernetes.io/name: meridian-mirror, app.kubernetes.io/instance: {{ quote $name }}}
+    matchLabels: {{- toYaml $labels | nindent 6 }}
   template:
-    metadata:
-      labels: {app.kubernetes.io/name: meridian-mirror, app.kubernetes.io/instance: {{ quote $name }}}
-    spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile: {type: RuntimeDefault}
-        fsGroupChangePolicy: OnRootMismatch
-        {{- with .Values.podSecurityContext }}{{ toYaml . | nindent 8 }}{{ end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {app.kubernetes.io/name: meridian}
+    {{- include "meridian.pod" (dict "root" . "labels" (toYaml $labels) "affinity" $affinity) | nindent 4 }}
       containers:
         - name: mirror
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -59,8 +38,7 @@ spec:
             - --keep-days={{ int64 . }}
             {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
-          resources:
-            requests: {cpu: 50m, memory: 64Mi}
+          resources: {{- toYaml .Values.auditMirror.resources | nindent 12 }}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

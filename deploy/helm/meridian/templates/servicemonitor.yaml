@@ -18,5 +18,5 @@ spec:
       # The alert rules select this job. They and the dashboard name a Region by its instance.
       relabelings:
         - {action: replace, targetLabel: job, replacement: meridian}
-        - {action: replace, targetLabel: instance, replacement: {{ include "meridian.name" . | quote }}}
+        - {action: replace, targetLabel: instance, replacement: {{ .Values.region | default .Values.tls.certManager.region | default (include "meridian.name" .) | quote }}}
 {{- end }}

@@ -16,31 +16,8 @@ spec:
   selector:
     matchLabels: {{- include "meridian.selector" . | nindent 6 }}
   template:
-    metadata:
-      labels:
-        {{- include "meridian.labels" . | nindent 8 }}
-        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
-    spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+    {{- include "meridian.pod" (dict "root" . "labels" (include "meridian.labels" .) "affinity" .Values.affinity) | nindent 4 }}
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile: {type: RuntimeDefault}
-        fsGroupChangePolicy: OnRootMismatch
-        {{- with .Values.podSecurityContext }}{{ toYaml . | nindent 8 }}{{ end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
-      {{- range $name := list "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
-      {{- with get $.Values $name }}
-      {{ $name }}: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- end }}
       {{- with .Values.extraInitContainers }}
       initContainers: {{- toYaml . | nindent 8 }}
       {{- end }}
