@@ -19,3 +19,11 @@ step_artefacts() {
   python_environment
   MERIDIAN_RELEASE=${MERIDIAN_RELEASE:?must name the directory of the files} python -m packages.release
 }
+
+# Installs the chart on a Kubernetes with a real kubelet, and follows its runbooks. Takes 12 min after
+# the builds of the image and of 0.5. Run it after a change of the chart, the agent, or a runbook.
+# Needs root, Docker, micromamba and cgroup v1.
+step_kubernetes() {
+  python_environment
+  MERIDIAN_PACKAGES_WORK=$WORK/packages python -m kubelet
+}

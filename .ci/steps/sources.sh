@@ -22,7 +22,7 @@ step_lint() {
   command -v shellcheck >/dev/null || { apt-get update -qq && apt-get install -y -qq shellcheck; }
   shellcheck .ci/{run,portable} .ci/*.sh .ci/steps/*.sh examples/container/app.sh deploy/{libraries,release,wheel} \
     deploy/debian/{build,postinst,prerm,postrm} deploy/compose/{env,meridian,mirror-setup,operator,setup} \
-    deploy/helm/meridian/files/copy-to-bucket
+    deploy/helm/meridian/files/copy-to-bucket tests/kubelet/one-node-kubernetes
   await_job ahead
   lint_rust
   python_environment

@@ -1,0 +1,1 @@
+"""The Helm chart and its runbooks on a Kubernetes with a real kubelet."""

@@ -1,0 +1,290 @@
+"""Installs three Regions, and follows the runbooks while the application calls. Its home Region suffers the faults."""
+
+import json
+import sys
+import tomllib
+
+import yaml
+
+from harness.checks import claim, equal, eventually, holds
+from harness.regions import AP, EU, US
+from packages.tools import ROOT
+
+from . import images, installation, judge, manual, node, prometheus
+from .installation import PATIENCE_SECONDS, REGIONS, kms, until_healthy
+from .judge import runbook
+from .manual import RUNBOOKS, execute, follow, printed, step
+from .node import HOME, shell
+
+OFFLINE = "/media/offline"
+S3_SERVER = f"{node.ADDRESS}:9000"
+# The schedule names 30 February, so that only the test starts a Job.
+LIMITS_AND_SCHEDULE = {
+    "resources": {"limits": {"memory": "2Gi"}},
+    "auditMirror": {"resources": {"limits": {"memory": "1Gi"}}},
+    "bucket": {"resources": {"limits": {"memory": "1Gi"}}, "schedule": "0 0 30 2 *"},
+}
+CRITICAL_ALERTS = 'ALERTS{alertstate="firing", severity="critical"}'
+# The rows that the part `upgrade` runs.
+UPGRADE_STEPS = ("`dpkg --install` of a new version, and the restart", "put the former program back")
+
+
+def take_secrets_offline() -> None:
+    follow("install.md", f"backup-keys {OFFLINE}")
+
+
+def bring_back(*files: str) -> None:
+    shell(f"cd {OFFLINE}; cp --parents {' '.join(files)} {HOME}")
+
+
+def uid(resource: str) -> str:
+    return node.get(US, resource)["metadata"]["uid"]
+
+
+def check_single_region_key() -> None:
+    """Decrypts with the key that only the home Region and its backups have, under the API's own name."""
+    until_healthy()
+    equal(kms(US, "decrypt --ciphertext-blob fileb://local.blob --query Plaintext"), "ZGF3bg==")
+
+
+def for_home_region(page: str, text: str) -> str:
+    """Returns a block whose example is eu-west-1, with the home Region in its place."""
+    return printed(page, text).replace(EU, US)
+
+
+@claim
+def three_regions_are_installed_under_restricted() -> None:
+    node.use_programs(images.PRESENT_PROGRAMS)
+    installation.prepare()
+    (HOME / "deploy").symlink_to(ROOT / "deploy")
+    follow("containers.md", "meridian init")
+    follow("containers.md", "install meridian")
+    installation.point_names()
+    prometheus.start()
+    until_healthy()
+
+    key = kms(US, "create-key --query KeyMetadata.KeyId")
+    blob = kms(US, f"encrypt --key-id {key} --plaintext dawn --query CiphertextBlob")
+    shell(f"echo {blob} | base64 --decode >local.blob")
+    step("node --check", US)
+    holds(json.loads(step("journalctl", US).splitlines()[0])["level"], "the log has a line")
+
+
+@claim
+def the_application_uses_its_token_through_the_sidecar() -> None:
+    installation.create_role_and_key()
+    judge.start()
+
+
+@claim
+def the_application_works_without_the_sidecar_too() -> None:
+    pod = yaml.safe_load(images.MANIFEST.read_text())["spec"]["template"]["spec"]
+    additions = yaml.safe_load(printed("web-identity.md", "AWS_CA_BUNDLE", "yaml"))
+    [container] = pod["containers"]
+    del pod["initContainers"]
+    container["env"] = list({entry["name"]: entry for entry in container["env"] + additions["env"]}.values())
+    container["volumeMounts"] += additions["volumeMounts"]
+
+    metadata = {"name": "direct", "labels": {"app": "direct"}}
+    (HOME / "direct.json").write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod}))
+    shell("kubectl create --filename direct.json; kubectl wait pod/direct --for condition=Ready --timeout 4m")
+    judge.check("app=direct")
+    shell("kubectl delete pod direct --wait=false")
+
+
+@runbook
+def the_mirror_and_the_bucket_are_added_under_a_quota() -> None:
+    (HOME / "s3/meridian-prod").mkdir(parents=True)
+    node.serve(f"rclone serve s3 s3 --addr {S3_SERVER} --auth-key ACCESS_KEY,SECRET_KEY")
+    remote = printed("sizing.md", "[bucket]", "ini")
+    (HOME / "rclone.conf").write_text(remote.replace("https://s3.example.net", f"http://{S3_SERVER}"))
+
+    (HOME / "values.json").write_text(json.dumps(LIMITS_AND_SCHEDULE))
+    shell(f"kubectl --context {US} create quota memory --hard limits.memory=10Gi")
+    shell(f"helm --kube-context {US} upgrade meridian deploy/helm/meridian --reset-then-reuse-values -f values.json")
+    shell(f"kubectl --context {US} rollout status statefulset meridian")
+    until_healthy()
+    follow(RUNBOOKS, "operator create audit-mirror", US)
+    follow("sizing.md", "bucket.existingSecret", US)
+
+    shell(f"rm -rf {OFFLINE}; mkdir --parents {OFFLINE}")
+    take_secrets_offline()
+
+
+@runbook
+def a_lost_pod_returns_with_its_keys() -> None:
+    former = uid("pod/meridian-0")
+    step("systemctl restart", US)
+    holds(uid("pod/meridian-0") != former, "the pod is a new one")
+    check_single_region_key()
+
+
+@runbook
+def a_volume_is_enlarged_while_its_pod_runs() -> None:
+    former = uid("pod/meridian-0")
+    follow(RUNBOOKS, "patch pvc", US)
+    shell(f"kubectl --context {US} rollout status statefulset meridian")
+
+    template = node.get(US, "statefulset/meridian")["spec"]["volumeClaimTemplates"][0]
+    for volume_claim in (template, node.get(US, "pvc/data-meridian-0")):
+        equal(volume_claim["spec"]["resources"]["requests"], {"storage": "20Gi"})
+    equal(uid("pod/meridian-0"), former, "the pod")
+
+
+@runbook
+def a_copy_of_the_backup_folder_passes_a_restore_test() -> None:
+    step("copy the backup folder", US)
+    command = f"meridian restore {US}.folder --identity {OFFLINE}/backup-keys/identity.key --test"
+    print(shell(command + " --output json"))
+
+
+@runbook
+def a_region_that_lost_both_volumes_is_restored_from_the_bucket() -> None:
+    step("audit archive")
+    step("copy to the bucket", US)
+
+    step("systemctl stop", US)
+    step("mount an empty volume", US)
+    step("the backup folder is lost", US)
+    step("systemctl start", US)
+    status = "meridian status --cluster prod || true"
+    eventually("the Region is incomplete", lambda: "incomplete" in shell(status), PATIENCE_SECONDS)
+    judge.check()
+
+    bring_back("backup-keys/identity.key")
+    follow("sizing.md", "fetched/backups")
+    restore = for_home_region("lost-disk.md", "eu-west-1.folder").splitlines()[-1]
+    execute(restore.replace(f"{US}.folder", "fetched/backups"), US)
+    shell("rm backup-keys/identity.key")
+    check_single_region_key()
+
+
+@runbook
+def a_region_without_a_pod_raises_a_critical_alert_and_an_application_starts_meanwhile() -> None:
+    def instances() -> set[tuple[str, ...]]:
+        return prometheus.query("meridian_raft_term", "instance")
+
+    def alerts() -> set[tuple[str, ...]]:
+        return prometheus.query(CRITICAL_ALERTS, "alertname", "region")
+
+    eventually("the panels name each Region", lambda: instances() == {(region,) for region in REGIONS})
+    eventually("no critical alert fires", lambda: not alerts())
+
+    step("systemctl stop", US)
+    shell("kubectl scale deployment orders --replicas 2; kubectl rollout status deployment orders --timeout 4m")
+    judge.check()
+    equal(eventually("a critical alert fires", alerts, PATIENCE_SECONDS), {("MeridianRegionMissing", US)})
+
+    step("systemctl start", US)
+    eventually("the alert ends", lambda: not alerts(), PATIENCE_SECONDS)
+
+
+@runbook
+def a_region_that_lost_its_data_volume_restores_itself() -> None:
+    former = uid("pvc/data-meridian-0")
+    step("systemctl stop", US)
+    step("mount an empty volume", US)
+    step("systemctl start", US)
+    check_single_region_key()
+    holds(uid("pvc/data-meridian-0") != former, "the claim is a new one")
+
+
+@runbook
+def a_replaced_region_keeps_its_names_and_its_keys() -> None:
+    def node_id() -> int:
+        return tomllib.loads((HOME / "prod" / US / "node.toml").read_text())["node_id"]
+
+    former = node_id()
+    step("systemctl stop", US)
+    bring_back("prod/ca/ca-key.pem", f"prod/{US}/root.key")
+    follow(RUNBOOKS, "meridian region replace", US)
+    holds(node_id() != former, "the node is a new one")
+    check_single_region_key()
+
+    bring_back("backup-keys/identity.key")
+    take_secrets_offline()
+
+
+def give_applications_the_authority() -> None:
+    """Updates the ConfigMap, and waits until every sidecar has the file."""
+    follow("applications.md", "application.yaml")
+    shell("kubectl annotate pods --selector app=orders --overwrite files-changed=$RANDOM")
+    for pod in shell("kubectl get pods --selector app=orders --output name").split():
+        read = f"kubectl exec {pod} --container meridian-agent -- tar -C /etc/meridian -ch ca.pem | tar -xO"
+        compare = f"{read} | cmp - prod/ca/ca.pem"
+        eventually(f"{pod} has ca.pem", lambda compare=compare: node.succeeds(compare), PATIENCE_SECONDS)
+
+
+@runbook
+def the_sidecars_follow_a_new_authority() -> None:
+    former = (HOME / "prod/ca/ca.pem").read_text()
+    follow("security.md", "replace-authority prod --begin")
+    for number in (1, 2, 3, 4):
+        if number == 2:
+            give_applications_the_authority()
+            follow(RUNBOOKS, "operator create audit-mirror", US)
+        else:
+            for region in REGIONS:
+                step("install certificates", region)
+        follow("security.md", "replace-authority prod --wait")
+
+    give_applications_the_authority()
+    holds(former not in (HOME / "prod/ca/ca.pem").read_text(), "the former authority is no longer trusted")
+
+    # Connections from before the change would hide a sidecar that lacks the new authority.
+    for region in REGIONS:
+        step("systemctl restart", region)
+        until_healthy()
+    check_single_region_key()
+
+
+@runbook
+def a_drill_passes() -> None:
+    follow("drills.md", "meridian certificates principal prod drills")
+    reactions = {
+        "kill its node": lambda: step("systemctl stop", US),
+        "start its node": lambda: step("systemctl start", US),
+    }
+    follow("drills.md", "--principal prod/principal-drills.pem", reactions=reactions)
+
+    until_healthy()
+    primary = "KeyMetadata.MultiRegionConfiguration.PrimaryKey.Region"
+    equal(kms(US, f"describe-key --key-id alias/drills --query {primary}"), EU)
+
+
+@runbook
+def the_files_of_a_node_that_does_not_run_can_be_fetched() -> None:
+    follow(RUNBOOKS, "--copy-to", AP)
+    follow(RUNBOOKS, "--back-up-to", AP)
+    follow(RUNBOOKS, "delete pod meridian-stopped", AP)
+    step("systemctl start", AP)
+
+    shell(f"meridian restore {AP}.backup --identity {OFFLINE}/backup-keys/identity.key --verify")
+    shell(f"mkdir {AP}.data; mv {AP}.audit {AP}.data/audit; meridian audit verify --data-dir {AP}.data")
+
+
+@claim
+def no_secret_has_an_offline_key() -> None:
+    secrets = node.get("node", "secrets --all-namespaces")["items"]
+    files = {name for secret in secrets for name in secret["data"]}
+    holds("root.key" in files, "the search finds the files of a Region")
+    equal({name for name in files if name == "identity.key" or name.endswith("ca-key.pem")}, set())
+
+
+@claim
+def an_application_starts_while_all_regions_are_down() -> None:
+    print(f"        the pods made {[len(judge.rounds(pod)) for pod in shell('kubectl get pods -o name').split()]} rounds")
+    for region in REGIONS:
+        shell(f"kubectl --context {region} scale statefulset meridian --replicas 0")
+    for region in REGIONS:
+        step("systemctl stop", region)
+    shell("kubectl scale deployment orders --replicas 3; kubectl rollout status deployment orders --timeout 4m")
+
+
+@claim
+def every_command_of_the_page_has_run() -> None:
+    equal(manual.not_run(), [manual.rows()[name] for name in UPGRADE_STEPS])
+
+
+if __name__ == "__main__":
+    sys.exit(installation.run_part("the runbooks in Kubernetes"))
