@@ -135,7 +135,8 @@ def a_volume_is_enlarged_while_its_pod_runs() -> None:
 def a_copy_of_the_backup_folder_passes_a_restore_test() -> None:
     step("copy the backup folder", US)
     command = f"meridian restore {US}.folder --identity {OFFLINE}/backup-keys/identity.key --test"
-    print(shell(command + " --output json"))
+    [report] = json.loads(shell(f"{command} --output json"))["regions"]
+    equal((report["region"], report["keys_used"], report["aliases"]), (US, 2, 1))
 
 
 @runbook
