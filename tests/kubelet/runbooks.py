@@ -18,12 +18,9 @@ from .node import HOME, shell
 
 OFFLINE = "/media/offline"
 S3_SERVER = f"{node.ADDRESS}:9000"
-# The schedule names 30 February, so that only the test starts a Job.
-LIMITS_AND_SCHEDULE = {
-    "resources": {"limits": {"memory": "2Gi"}},
-    "auditMirror": {"resources": {"limits": {"memory": "1Gi"}}},
-    "bucket": {"resources": {"limits": {"memory": "1Gi"}}, "schedule": "0 0 30 2 *"},
-}
+# 30 February, so that only the test starts a Job.
+NEVER = "0 0 30 2 *"
+LIMITS = ",".join(f"{part}resources.limits.memory=2Gi" for part in ["", "auditMirror.", "bucket."])
 CRITICAL_ALERTS = 'ALERTS{alertstate="firing", severity="critical"}'
 # The rows that the part `upgrade` runs.
 UPGRADE_STEPS = ("`dpkg --install` of a new version, and the restart", "put the former program back")
@@ -35,6 +32,11 @@ def take_secrets_offline() -> None:
 
 def bring_back(*files: str) -> None:
     shell(f"cd {OFFLINE}; cp --parents {' '.join(files)} {HOME}")
+
+
+def set_values(region: str, values: str) -> None:
+    shell(f"helm --kube-context {region} upgrade meridian deploy/helm/meridian --reuse-values --set '{values}'")
+    shell(f"kubectl --context {region} rollout status statefulset meridian --timeout {PATIENCE_SECONDS}s")
 
 
 def uid(resource: str) -> str:
@@ -99,13 +101,13 @@ def the_mirror_and_the_bucket_are_added_under_a_quota() -> None:
     remote = printed("sizing.md", "[bucket]", "ini")
     (HOME / "rclone.conf").write_text(remote.replace("https://s3.example.net", f"http://{S3_SERVER}"))
 
-    (HOME / "values.json").write_text(json.dumps(LIMITS_AND_SCHEDULE))
     shell(f"kubectl --context {US} create quota memory --hard limits.memory=10Gi")
-    shell(f"helm --kube-context {US} upgrade meridian deploy/helm/meridian --reset-then-reuse-values -f values.json")
-    shell(f"kubectl --context {US} rollout status statefulset meridian")
+    set_values(US, LIMITS)
+    for region in REGIONS:
+        set_values(region, f"bucket.schedule={NEVER}")
+        follow("sizing.md", "bucket.existingSecret", region)
     until_healthy()
     follow(RUNBOOKS, "operator create audit-mirror", US)
-    follow("sizing.md", "bucket.existingSecret", US)
 
     shell(f"rm -rf {OFFLINE}; mkdir --parents {OFFLINE}")
     take_secrets_offline()
@@ -142,7 +144,8 @@ def a_copy_of_the_backup_folder_passes_a_restore_test() -> None:
 @runbook
 def a_region_that_lost_both_volumes_is_restored_from_the_bucket() -> None:
     step("audit archive")
-    step("copy to the bucket", US)
+    for region in REGIONS:
+        step("copy to the bucket", region)
 
     step("systemctl stop", US)
     step("mount an empty volume", US)
