@@ -22,7 +22,7 @@ step_artefacts() {
 
 # Installs the chart on a Kubernetes with a real kubelet, and follows its runbooks. Takes 12 min after
 # the builds of the image and of 0.5. Run it after a change of the chart, the agent, or a runbook.
-# Needs root, Docker, micromamba and cgroup v1.
+# Needs root, Docker, micromamba and Debian 12. It is tested with cgroup v1 only.
 step_kubernetes() {
   python_environment
   MERIDIAN_PACKAGES_WORK=$WORK/packages python -m kubelet

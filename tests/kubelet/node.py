@@ -81,7 +81,19 @@ def empty_home() -> None:
 
 def docker_exec(commands: str, *options: str) -> list[str]:
     environment = [f"--env={name}={value}" for name, value in variables.items()]
-    return ["docker", "exec", *options, f"--workdir={HOME}", *environment, NAME, "bash", "-eo", "pipefail", "-c", commands]
+    return [
+        "docker",
+        "exec",
+        *options,
+        f"--workdir={HOME}",
+        *environment,
+        NAME,
+        "bash",
+        "-eo",
+        "pipefail",
+        "-c",
+        commands,
+    ]
 
 
 def shell(commands: str) -> str:
@@ -108,7 +120,9 @@ def at_terminal(commands: str, reactions: Reactions | None = None) -> str:
     all_reactions = {"Type yes to continue": lambda: os.write(keyboard, b"yes\n"), **(reactions or {})}
 
     output = ""
-    with subprocess.Popen(limited, stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
+    with subprocess.Popen(
+        limited, stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+    ) as process:
         assert process.stdout
         for line in process.stdout:
             output += line

@@ -41,7 +41,11 @@ def scrape_config(region: str) -> dict[str, Any]:
         for rule in endpoint["relabelings"]
     ]
 
-    discovery = {"role": "endpoints", "kubeconfig_file": "/etc/kubernetes/admin.conf", "namespaces": {"names": [region]}}
+    discovery = {
+        "role": "endpoints",
+        "kubeconfig_file": "/etc/kubernetes/admin.conf",
+        "namespaces": {"names": [region]},
+    }
     return {"job_name": region, "kubernetes_sd_configs": [discovery], "relabel_configs": rules}
 
 

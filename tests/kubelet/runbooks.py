@@ -88,7 +88,9 @@ def the_application_works_without_the_sidecar_too() -> None:
     container["volumeMounts"] += additions["volumeMounts"]
 
     metadata = {"name": "direct", "labels": {"app": "direct"}}
-    (HOME / "direct.json").write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod}))
+    (HOME / "direct.json").write_text(
+        json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod})
+    )
     shell("kubectl create --filename direct.json; kubectl wait pod/direct --for condition=Ready --timeout 4m")
     judge.check("app=direct")
     shell("kubectl delete pod direct --wait=false")
@@ -108,6 +110,7 @@ def the_mirror_and_the_bucket_are_added_under_a_quota() -> None:
         follow("sizing.md", "bucket.existingSecret", region)
     until_healthy()
     follow(RUNBOOKS, "operator create audit-mirror", US)
+    follow(RUNBOOKS, "auditMirror.existingSecret", US)
 
     shell(f"rm -rf {OFFLINE}; mkdir --parents {OFFLINE}")
     take_secrets_offline()
@@ -119,6 +122,26 @@ def a_lost_pod_returns_with_its_keys() -> None:
     step("systemctl restart", US)
     holds(uid("pod/meridian-0") != former, "the pod is a new one")
     check_single_region_key()
+
+
+@runbook
+def a_region_without_a_pod_raises_a_critical_alert_and_an_application_starts_meanwhile() -> None:
+    def instances() -> set[tuple[str, ...]]:
+        return prometheus.query("meridian_raft_term", "instance")
+
+    def alerts() -> set[tuple[str, ...]]:
+        return prometheus.query(CRITICAL_ALERTS, "alertname", "region")
+
+    eventually("the panels name each Region", lambda: instances() == {(region,) for region in REGIONS})
+    eventually("no critical alert fires", lambda: not alerts())
+
+    step("systemctl stop", US)
+    shell("kubectl scale deployment orders --replicas 2; kubectl rollout status deployment orders --timeout 4m")
+    judge.check()
+    equal(eventually("a critical alert fires", alerts, PATIENCE_SECONDS), {("MeridianRegionMissing", US)})
+
+    step("systemctl start", US)
+    eventually("the alert ends", lambda: not alerts(), PATIENCE_SECONDS)
 
 
 @runbook
@@ -146,6 +169,8 @@ def a_region_that_lost_both_volumes_is_restored_from_the_bucket() -> None:
     step("audit archive")
     for region in REGIONS:
         step("copy to the bucket", region)
+    shell(f"kubectl --context {US} create job mirror --from cronjob/meridian-mirror-bucket")
+    shell(f"kubectl --context {US} wait job/mirror --for condition=Complete --timeout {PATIENCE_SECONDS}s")
 
     step("systemctl stop", US)
     step("mount an empty volume", US)
@@ -161,26 +186,6 @@ def a_region_that_lost_both_volumes_is_restored_from_the_bucket() -> None:
     execute(restore.replace(f"{US}.folder", "fetched/backups"), US)
     shell("rm backup-keys/identity.key")
     check_single_region_key()
-
-
-@runbook
-def a_region_without_a_pod_raises_a_critical_alert_and_an_application_starts_meanwhile() -> None:
-    def instances() -> set[tuple[str, ...]]:
-        return prometheus.query("meridian_raft_term", "instance")
-
-    def alerts() -> set[tuple[str, ...]]:
-        return prometheus.query(CRITICAL_ALERTS, "alertname", "region")
-
-    eventually("the panels name each Region", lambda: instances() == {(region,) for region in REGIONS})
-    eventually("no critical alert fires", lambda: not alerts())
-
-    step("systemctl stop", US)
-    shell("kubectl scale deployment orders --replicas 2; kubectl rollout status deployment orders --timeout 4m")
-    judge.check()
-    equal(eventually("a critical alert fires", alerts, PATIENCE_SECONDS), {("MeridianRegionMissing", US)})
-
-    step("systemctl start", US)
-    eventually("the alert ends", lambda: not alerts(), PATIENCE_SECONDS)
 
 
 @runbook
@@ -277,7 +282,9 @@ def no_secret_has_an_offline_key() -> None:
 
 @claim
 def an_application_starts_while_all_regions_are_down() -> None:
-    print(f"        the pods made {[len(judge.rounds(pod)) for pod in shell('kubectl get pods -o name').split()]} rounds")
+    print(
+        f"        the pods made {[len(judge.rounds(pod)) for pod in shell('kubectl get pods -o name').split()]} rounds"
+    )
     for region in REGIONS:
         shell(f"kubectl --context {region} scale statefulset meridian --replicas 0")
     for region in REGIONS:

@@ -32,7 +32,9 @@ def the_former_release_serves_the_application() -> None:
     images.extract_former(HOME, "deploy/helm")
     follow("containers.md", "meridian init")
     # The former chart has no value `region`.
-    execute(printed("containers.md", "install meridian").replace("region=$region", f"image.tag={images.FORMER_TAG}"), "")
+    execute(
+        printed("containers.md", "install meridian").replace("region=$region", f"image.tag={images.FORMER_TAG}"), ""
+    )
     installation.point_names()
     until_healthy()
     installation.create_role_and_key()

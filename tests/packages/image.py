@@ -50,7 +50,7 @@ def the_image_has_the_program_and_no_shell() -> None:
     version = call("docker", "run", "--rm", "--network=none", *HARDENED, IMAGE, "--version")
     size = int(call("docker", "image", "inspect", "--format={{.Size}}", IMAGE))
     print(f"        {version}, {size / 1e6:.1f} MB")
-    holds(size - Path(sys.argv[1]).stat().st_size < 5e6, "the image has little besides the program")
+    holds(size - Path(sys.argv[1]).stat().st_size < 6e6, "the image has little besides the program and tar")
     holds(attempt("docker", "run", "--rm", "--entrypoint=sh", IMAGE, "-c", "true").returncode != 0, "it has no shell")
     for program in ["tar", "sleep"]:
         call("docker", "run", "--rm", "--network=none", *HARDENED, f"--entrypoint={program}", IMAGE, "--version")
