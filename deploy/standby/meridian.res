@@ -1,5 +1,6 @@
 # The two volumes of one Region, for DRBD 9.0.18 or later. The module in Linux itself is 8.4, which has no quorum.
 # Enter your own machines and disks below, and install this file in /etc/drbd.d on all three machines.
+# DRBD does not encrypt. The addresses below are those of the WireGuard tunnel in docs/standby.md; never enter a machine's own.
 resource meridian {
     net {
         protocol C;
@@ -34,16 +35,16 @@ resource meridian {
     }
 
     on kms-a {
-        address 192.0.2.11:7789;
+        address 192.168.77.11:7789;
         node-id 0;
     }
     on kms-b {
-        address 192.0.2.12:7789;
+        address 192.168.77.12:7789;
         node-id 1;
     }
     # This machine has no data. It lets the remaining one of the other two keep its quorum.
     on kms-tiebreaker {
-        address 192.0.2.13:7789;
+        address 192.168.77.13:7789;
         node-id 2;
         volume 0 {
             disk none;

@@ -63,7 +63,8 @@ def client(region: str, credentials: tuple[str, str] | None = None) -> Any:
 
 
 def follow(block: str, active: str | None = None) -> None:
-    """Runs a block of the page on the machines that its first line names."""
+    """Runs a block of the page on the machines that its first line names. The volumes here are not DRBD's."""
+    block = re.sub(r"(?m)^drbdadm .*\n", "", block)
     for machine in PAIR if "each machine" in block.splitlines()[0] else [active or machines.active()]:
         machines.run(machine, f"cd /copied\n{block}")
 
@@ -225,7 +226,7 @@ def a_replaced_node_restores_itself_and_moves() -> None:
         (prod / US / file).unlink()
     command = [BINARY, "region", "replace", US, "--systemd", "--standby", "--yes", "--cluster", prod]
     printed = subprocess.run([*command, "--no-wait"], capture_output=True, text=True, check=True, timeout=120).stderr
-    each, first = re.findall(r"(?s):\n((?:install|mount) .*?(?:daemon-reload|pacemaker.xml))\n", printed)
+    each, first = re.findall(r"(?s):\n((?:install|drbdadm) .*?(?:daemon-reload|pacemaker.xml))\n", printed)
     copy_directory()
     for machine in PAIR:
         follow(each, machine)

@@ -26,13 +26,15 @@ install -D -m 0644 standby.conf /etc/systemd/system/meridian-node.service.d/stan
 install -d /srv/meridian /srv/meridian-backup
 systemctl daemon-reload
 
-Then on one of them, with meridian.res in force, both volumes formatted and Pacemaker's fencing set up (docs/standby.md):
+Then on one of them, with the encrypted volumes and Pacemaker's fencing set up (docs/standby.md):
+drbdadm primary meridian
 mount /dev/drbd/by-res/meridian/0 /srv/meridian
 mount /dev/drbd/by-res/meridian/1 /srv/meridian-backup
 install -d -m 0700 -o meridian -g meridian /srv/meridian/data /srv/meridian-backup/folder /srv/meridian-backup/cache
 install -d -m 0750 -o root -g meridian /srv/meridian/etc
 install -m 0600 -o meridian -g meridian node.toml *.pem principals.toml recipient.pub /srv/meridian/etc
 umount /srv/meridian /srv/meridian-backup
+drbdadm secondary meridian
 cibadmin --modify --allow-create --scope configuration --xml-file pacemaker.xml
 ";
 
@@ -43,7 +45,7 @@ cibadmin --modify --allow-create --scope configuration --xml-file pacemaker.xml
 pub(in crate::cli) fn address(host: &str) -> Result<IpAddr, Failure> {
     host.parse().map_err(|_name| {
         Failure::usage(format!(
-            "--standby needs the IP address that moves with each Region, and {host} is a name; `init` adds names with --api-name"
+            "--standby needs the IP address that moves with each Region, and {host} is a name; --api-name adds names"
         ))
     })
 }
@@ -72,6 +74,18 @@ mod tests {
             assert!(PACEMAKER.contains(&format!("value=\"{volume}\"")), "{volume}");
         }
         assert_eq!(PACEMAKER.matches(EXAMPLE_ADDRESS).count(), 1);
+    }
+
+    #[test]
+    fn drbd_replicates_through_the_tunnel_of_the_manual_and_is_promoted_before_a_mount() {
+        let manual = include_str!("../../../../../docs/standby.md");
+        let addresses: Vec<&str> = DRBD.lines().filter_map(|line| line.trim().strip_prefix("address ")).collect();
+        assert_eq!(addresses.len(), 3);
+        for (host, _port) in addresses.iter().map(|address| address.split_once(':').unwrap()) {
+            let in_tunnel = [format!("Address = {host}/24\n"), format!("AllowedIPs = {host}/32\n")];
+            assert!(in_tunnel.iter().any(|line| manual.contains(line)), "{host}");
+        }
+        assert!(INSTALL.contains("\ndrbdadm primary meridian\nmount "));
     }
 
     #[test]
