@@ -1,6 +1,7 @@
 //! End-to-end tests: real processes on free ports, used with the AWS SDK and the command line.
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a failed step of a test is its result")]
 
+mod api_names;
 mod attestation;
 mod audit;
 mod audit_archive;
@@ -34,6 +35,7 @@ mod earlier_data;
 mod emulator;
 mod explain_access;
 mod fail_open;
+mod former_certificates;
 mod forwarding;
 mod health;
 mod iam;

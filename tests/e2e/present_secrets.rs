@@ -1,7 +1,7 @@
 //! A new node gets the secrets and the recipient that the cluster uses now, not the copies beside the cluster file.
 
-use kms_proto::cluster::v1::ListFingerprintsRequest;
 use kms_proto::cluster::v1::members_client::MembersClient;
+use kms_proto::cluster::v1::{ListFingerprintsRequest, ListMembersRequest};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
 use meridian_tests::mutual_tls::{Identity, connect};
@@ -129,4 +129,46 @@ async fn a_former_root_key_reaches_no_new_node_and_an_older_copy_does_not_undo_i
     let request = json!({ "KeyId": key, "Plaintext": "a2VwdA==" });
     eventually("the key is back", || async { (cluster.call(EU, "Encrypt", &request).await.0 == 200).then_some(()) })
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_root_key_in_offline_storage_is_not_replaced_by_a_new_one() {
+    let mut cluster = Installed::start(&REGIONS, &[]).await;
+    cluster.kill(EU);
+    let (root_key, offline) = (file(&cluster, EU, "root.key"), cluster.directory().join("offline.key"));
+    let replace = ["region", "replace", EU, "--yes", "--no-wait"];
+    let with_new_key = [&replace[..], &["--new-root-key"]].concat();
+    let is_refused = async |cluster: &Installed| {
+        let refused = cluster.cli(&replace).await;
+        assert!(refused.code == 64 && refused.stderr.contains("offline storage") && !root_key.exists(), "{refused:?}");
+    };
+    assert_eq!(cluster.cli(&with_new_key).await.code, 64, "the Region would keep its root key");
+
+    fs::rename(&root_key, &offline).unwrap();
+    is_refused(&cluster).await;
+    fs::rename(&offline, &root_key).unwrap();
+    fs::remove_file(file(&cluster, EU, "node-key.pem")).unwrap();
+    fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
+    drop(cluster.cli(&replace).await.done());
+    cluster.start_again(EU).await;
+    drop(cluster.cli(&replace[..4]).await.done());
+    cluster.until_settled().await;
+
+    // A repetition writes the directory again, because the silent node's machine may be lost.
+    fs::rename(&root_key, &offline).unwrap();
+    cluster.kill(EU);
+    for region in [US, AP] {
+        eventually("the others have noticed the silence", || async {
+            let operator = Identity::named(&cluster.directory(), "operator");
+            let channel = connect(&cluster.grpc(region), region, &cluster.authority(), Some(&operator)).await.unwrap();
+            let listed = MembersClient::new(channel).list_members(ListMembersRequest {}).await.unwrap().into_inner();
+            listed.members.iter().all(|member| member.region != EU || !member.reachable).then_some(())
+        })
+        .await;
+    }
+    is_refused(&cluster).await;
+
+    let replaced = cluster.cli(&[&with_new_key[..], &["--node", "4"]].concat()).await.done();
+    assert!(replaced.stderr.contains("The root key is new"), "{replaced:?}");
+    assert!(fs::read(&root_key).unwrap() != fs::read(&offline).unwrap());
 }

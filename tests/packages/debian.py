@@ -137,10 +137,17 @@ def main_pid(region: str) -> str:
 
 
 @contextmanager
-def from_offline_storage(file: str) -> Iterator[None]:
-    admin(f"cp /media/offline/{file} {file}")
+def from_offline_storage(*files: str) -> Iterator[None]:
+    for file in files:
+        admin(f"cp /media/offline/{file} {file}")
     yield
-    admin(f"mv {file} /media/offline/{file}")
+    take_secrets_offline()
+
+
+def take_secrets_offline() -> None:
+    follow("5. Take the secrets offline")
+    keys = "-name '*.key' -o -name 'node-key.pem' -o -name '*ca-key.pem'"
+    equal(admin(f"find prod backup-keys {keys}"), "", "the keys on the administrator's machine")
 
 
 def build_package(version: str | None) -> None:
@@ -168,7 +175,7 @@ def the_installation_page_gives_three_regions() -> None:
     eventually(
         "the mirror has verified copies", lambda: machines.succeeds(ADMIN, f"{MIRROR_CHECK} | grep -q {AP}/0001")
     )
-    follow("5. Take the secrets offline")
+    take_secrets_offline()
     secrets.update({region: encrypt(region) for region in hosts})
     for region, host in hosts.items():
         equal(machines.run(host, f"ps -o user= -p {main_pid(region)}"), "meridian")
@@ -264,11 +271,12 @@ def move_root_key(region: str, source: str, previous: str) -> None:
 
 @runbook
 def the_root_key_changes_to_a_new_credential_and_is_bound_to_its_machine() -> None:
-    former = admin(f"sha256sum prod/{US}/root.key")
+    former = admin(f"sha256sum /media/offline/prod/{US}/root.key")
     follow("To a new credential", 0, regions=[US])
     root_key_is_changed(US)
     follow("To a new credential", 1, 2, regions=[US])
-    holds(admin(f"sha256sum prod/{US}/root.key") != former, "the administrator has the new key")
+    take_secrets_offline()
+    holds(admin(f"sha256sum /media/offline/prod/{US}/root.key") != former, "offline storage has the new key")
     healthy()
     follow("Bind the root key to its machine", regions=[US])
     equal(machines.run(hosts[US], "ls /etc/meridian | grep root.key"), "root.key.cred")
@@ -345,13 +353,13 @@ def a_new_authority_ends_the_former_operator_certificate() -> None:
     # The drill is over, so its principal never calls with a new certificate.
     admin("rm prod/principal-drills.pem prod/principal-drills-key.pem")
     heading = "Replace the authority"
-    holds("Step 2 of 4" in follow(heading), "every Region trusts both authorities")
+    holds("Step 2 of 4" in follow(heading, 0, 1, 2, 3), "every Region trusts both authorities")
     follow("Back up every day")
     follow("4. Use it", 1)
     holds("Step 3 of 4" in follow(heading, 3), "the backup timer and the mirror have new certificates")
-    holds("Step 4 of 4" in follow(heading, 1, 2, 3), "every Region has a new certificate")
+    holds("Step 4 of 4" in follow(heading, 4, 5, 3), "every Region has a new certificate")
     holds("is replaced" in follow(heading, 1, 2, 3), "every Region has dropped the former authority")
-    admin("mv prod/ca/ca-key.pem /media/offline/prod/ca")
+    take_secrets_offline()
     healthy()
     decrypts(AP, secrets[AP])
     # The thief trusts the new authority, so only the nodes can refuse.
@@ -381,7 +389,8 @@ def a_lost_cluster_is_restored_on_new_machines() -> None:
 @runbook
 def the_unit_of_the_kubernetes_plugin_works_in_its_sandbox() -> None:
     create_key, create_principal, unpack, start = blocks(ROOT / "docs/kubernetes.md", "sh")[:4]
-    admin(f"{create_key}{create_principal}echo $KEY >plugin.key")
+    with from_offline_storage("prod/ca/ca-key.pem"):
+        admin(f"{create_key}{create_principal}echo $KEY >plugin.key")
     machines.run(ADMIN, f"KEY=$(cat plugin.key)\n{unpack}{start}")
     equal(machines.run(ADMIN, "stat --format '%U %a' /run/meridian-kubernetes/kms.sock"), "root 600")
     machines.run(ADMIN, "grep --file plugin.key /var/lib/meridian-kubernetes/state")
@@ -394,7 +403,8 @@ def the_unit_of_the_kubernetes_plugin_works_in_its_sandbox() -> None:
 def a_region_joins_on_a_machine_without_the_package() -> None:
     hosts[SA] = "kms-sae1"
     machines.create(hosts[SA])
-    follow("Add a Region", 0)
+    with from_offline_storage("prod/ca/ca-key.pem"):
+        follow("Add a Region", 0)
     admin(f"scp /usr/bin/meridian {hosts[SA]}.example.net:meridian/")
     follow("Without the package", 0, regions=[SA])
     follow("3. Install each machine", 2, 3, regions=[SA])
@@ -407,7 +417,8 @@ def a_region_moves_to_another_machine() -> None:
     machines.destroy(hosts[EU])
     hosts[EU] = "kms-euw1b"
     machines.create(hosts[EU])
-    follow("Replace a node", 0)
+    with from_offline_storage("prod/ca/ca-key.pem", f"prod/{EU}/root.key"):
+        holds("of a former node is revoked" in follow("Replace a node", 0), "the lost machine's certificate has ended")
     follow("3. Install each machine", 1, 2, 3, regions=[EU])
     follow("Replace a node", 1)
     holds(

@@ -67,6 +67,19 @@ impl Installed {
     /// Panics with the printed output if a step fails.
     #[must_use]
     pub fn make_with(program: &Path, regions: &[&str], witnesses: &[&str]) -> Self {
+        Self::create(program, regions, witnesses, &[])
+    }
+
+    /// Creates a cluster with further options of `meridian init`, without starting it.
+    ///
+    /// # Panics
+    /// Panics with the printed output if a step fails.
+    #[must_use]
+    pub fn make_with_options(regions: &[&str], options: &[&str]) -> Self {
+        Self::create(binary::meridian(), regions, &[], options)
+    }
+
+    fn create(program: &Path, regions: &[&str], witnesses: &[&str], options: &[&str]) -> Self {
         let work = tempfile::Builder::new().prefix("meridian-test-").tempdir().expect("a directory can be made").keep();
         let base = ports::free_base();
         // All of 127.0.0.0/8 belongs to this machine, so each Region can have an address with the same ports.
@@ -81,7 +94,7 @@ impl Installed {
         };
         let nodes = nodes.map(node).collect();
         let cluster = Self { work, base, nodes };
-        cluster.init(program, regions.len());
+        cluster.init(program, regions.len(), options);
         (0..cluster.nodes.len()).for_each(|index| cluster.bind_to_its_address(index));
         cluster
     }
@@ -94,7 +107,7 @@ impl Installed {
         }
     }
 
-    fn init(&self, program: &Path, regions: usize) {
+    fn init(&self, program: &Path, regions: usize, options: &[&str]) {
         let out = self.directory();
         let mut arguments: Vec<String> =
             ["init", "--cluster-id", "installed", "--account", ACCOUNT, "--latency", "5"].map(str::to_owned).to_vec();
@@ -102,6 +115,7 @@ impl Installed {
         for (name, offset) in [("--api-port", 11), ("--grpc-port", 21), ("--ops-port", 31)] {
             arguments.extend([name.to_owned(), (self.base + offset).to_string()]);
         }
+        arguments.extend(options.iter().map(ToString::to_string));
         for (index, node) in self.nodes.iter().enumerate() {
             let name = if index < regions { "--region" } else { "--witness" };
             arguments.extend([name.to_owned(), format!("{}={}", node.region, node.host)]);

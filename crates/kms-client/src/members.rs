@@ -1,10 +1,12 @@
 //! The members of the cluster.
 
 mod fingerprints;
+mod former_certificates;
 mod reader;
 mod waiting;
 
 pub use fingerprints::fingerprints;
+pub use former_certificates::{Revocation, revoke_former};
 pub(crate) use reader::Reader;
 pub use waiting::Supervision;
 pub(crate) use waiting::{Progress, until_voter};

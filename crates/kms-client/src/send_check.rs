@@ -35,6 +35,7 @@ async fn everything(client: Client, region: RegionName, node: replace::NewNode) 
     }
     let plan = replace::plan(client, &members, node).await?;
     replace::apply(client, &plan).await?;
+    members::revoke_former(client, Some(region), &std::collections::BTreeSet::new()).await?;
     replace::wait_for_former(client, &plan).await?;
     replace::wait(client, region, plan.node.node_id, Supervision::Manual).await.map(drop)
 }

@@ -63,7 +63,7 @@ impl FoundingId {
     /// Refuses a caller of another founding.
     pub(crate) fn check<T>(&self, region: &RegionName, request: &Request<T>) -> Result<(), Status> {
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.own().zip(of_caller(request)?).is_none_or(|(own, other)| own == other) {
+        if self.is_shared_by(request)? {
             refused.remove(region);
             return Ok(());
         }
@@ -71,6 +71,11 @@ impl FoundingId {
             tracing::error!(%region, "this Region belongs to another founding of the cluster, and is refused");
         }
         Err(other_founding())
+    }
+
+    /// Returns whether a caller belongs to this node's founding, or one of the two has none yet.
+    pub(crate) fn is_shared_by<T>(&self, request: &Request<T>) -> Result<bool, Status> {
+        Ok(self.own().zip(of_caller(request)?).is_none_or(|(own, other)| own == other))
     }
 
     /// Takes the founding of a caller that is about to write to this node's log, unless the node has one.

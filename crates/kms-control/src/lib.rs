@@ -39,7 +39,7 @@ pub use node::{
 pub use owner::StoreOwner;
 pub use ports::{
     ByteStream, Connecting, ControlObserver, InventoryPage, LocalReplicas, MissingMaterial, OpenTunnel, PeerDialer,
-    PeerRegion,
+    PeerRegion, RevokedPeer,
 };
 pub use snapshot::{SnapshotProgress, StoredSnapshot};
 pub use state_machine::{SnapshotBuilder, SnapshotData, StateMachine};

@@ -128,3 +128,13 @@ impl MissingMaterial {
 /// calls without it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerRegion(pub RegionName);
+
+/// The Region in a peer's revoked certificate, in place of a [`PeerRegion`]. Such a peer can only learn that it is a former
+/// member. Otherwise a replaced or removed node that returns would continue to serve its callers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RevokedPeer {
+    /// The Region.
+    pub region: RegionName,
+    /// The text with which any other call is refused.
+    pub refusal: String,
+}

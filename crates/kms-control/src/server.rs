@@ -8,7 +8,7 @@ mod snapshots;
 use crate::config::Member;
 use crate::links::{MESSAGE_BYTES_MAX, ProcessId};
 use crate::node::{Inner, LocalRefusal, Unconfirmed};
-use crate::ports::PeerRegion;
+use crate::ports::{PeerRegion, RevokedPeer};
 use crate::types::{TypeConfig, Vote};
 use crate::wire;
 use kms_core::control::{ControlBody, ControlCommand, MEMBERS_MAX, MembershipBody, RecoveryBody, RegionRole};
@@ -87,6 +87,20 @@ impl PeerService {
         check_addressee(&self.inner, to_node_id)?;
         speaks_for_itself(&self.inner, &region, vote)?;
         Ok(region)
+    }
+
+    /// Answers a probe with a revoked certificate, if it names a former node of its Region. Records nothing of the caller.
+    fn answer_revoked(
+        &self,
+        peer: &RevokedPeer,
+        request: &Request<pb::ProbeRequest>,
+    ) -> Result<pb::ProbeResponse, Status> {
+        let node_id = request.get_ref().node_id;
+        if self.inner.members.is_former(node_id, &peer.region) && self.inner.founding_id.is_shared_by(request)? {
+            return Ok(self.inner.notice_to_former(node_id));
+        }
+        tracing::warn!(region = %peer.region, refusal = peer.refusal, "a revoked certificate was refused");
+        Err(Status::permission_denied(peer.refusal.clone()))
     }
 
     fn not_leader(refusal: LocalRefusal) -> Result<pb::NotLeader, Status> {
@@ -284,6 +298,9 @@ impl Peer for PeerService {
     }
 
     async fn probe(&self, request: Request<pb::ProbeRequest>) -> Result<Response<pb::ProbeResponse>, Status> {
+        if let Some(peer) = request.extensions().get::<RevokedPeer>() {
+            return self.answer_revoked(peer, &request).map(Response::new);
+        }
         let region = self.certified(&request)?;
         let node_id = match request.get_ref().node_id {
             0 => self.caller(&request)?.node_id,

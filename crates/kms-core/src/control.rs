@@ -33,7 +33,7 @@ pub use command::{
     StageMaterial, UpdatePrimary,
 };
 pub use destroyed::{DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey, ReportDestroyed};
-pub use fingerprints::{ClusterFingerprints, FileKind, Fingerprints};
+pub use fingerprints::{ClusterFingerprints, FileKind, Fingerprints, NodeCertificate};
 pub use format_level::FormatLevel;
 pub use history::{HOLDINGS_MAX, Holding, HoldingEnd, KeyHistory, Mark};
 pub use journal::{JOURNAL_MAX, JournalEntry, SharedChange};

@@ -258,7 +258,15 @@ fn of_certificates(condition: &Condition) -> Vec<Finding> {
         // The Region stays ready, because a proxy in front of it may not check the certificate.
         Finding::new("certificate-expired", Impact::Unhealthy, cause, step)
     };
-    condition.expired_certificates.iter().map(finding).collect()
+    let name = condition.uncertified_api_host.as_ref().map(|host| {
+        let region = &condition.region;
+        let cause =
+            format!("The certificate of the AWS API of {region} lacks the name {host} of api.url, so clients refuse it.");
+        let step = "Give the file that api.cert names a certificate with that name and reload the node, or correct api.url \
+                    and restart it.";
+        Finding::new("certificate-name", Impact::Unhealthy, cause, step)
+    });
+    condition.expired_certificates.iter().map(finding).chain(name).collect()
 }
 
 fn of_mirror(condition: &Condition) -> Vec<Finding> {
@@ -327,5 +335,6 @@ const fn file_and_action(kind: FileKind) -> (&'static str, &'static str) {
         FileKind::Principals => ("principals file", "reload"),
         FileKind::Recipient => ("backup recipient", "restart"),
         FileKind::RootKey => ("root key", "reload"),
+        FileKind::Certificate => ("certificate", "reload"),
     }
 }

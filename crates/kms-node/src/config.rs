@@ -24,7 +24,7 @@ pub(crate) use node_toml::OldPieces;
 pub use node_toml::{
     ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, KEEP_BYTES, KEEP_DAYS,
     Limits, LogConfig, LogFormat, MemoryKey, NodeConfig, Peer, RaftConfig, RateQuotas, RootKeyProvider,
-    TelemetryConfig, TokenKey, XksConfig, is_otlp_endpoint, parse_duration, parse_quota,
+    TelemetryConfig, TokenKey, XksConfig, https_host_and_port, is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub use principals::{
     NO_PRINCIPALS, Principal, is_access_key, load_development_principals, load_principals, parse_principals,

@@ -344,7 +344,7 @@ async fn build(
         settling: settling::Settling::new(!registration.is_done(&control), config),
         backups: Backups { made: Arc::new(made), reached, reporter, folder: backup_folder },
         hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
-        member: Membership::new(config, registration, &identity, backup_recipient.as_ref(), review),
+        member: Membership::new(config, registration, &identity, &tls, backup_recipient.as_ref(), review),
         identity: Identity { known: identity, lease, issuers, new_operators: Default::default() },
         keys: Keys { pending, missing, unacknowledged, set_aside, last_unlock: Default::default() },
         peers: Peers { addresses, partitions: Arc::new(PeerPartitions::new(config.partition)) },

@@ -36,7 +36,7 @@ pub async fn fingerprints(client: &Client, members: &MemberList) -> Result<Clust
     Ok(cluster)
 }
 
-async fn ask(client: &Client, region: &RegionName) -> Result<Vec<RegionFingerprints>> {
+pub(super) async fn ask(client: &Client, region: &RegionName) -> Result<Vec<RegionFingerprints>> {
     let mut service = client.members(region)?;
     match tokio::time::timeout(client.answer_timeout(), service.list_fingerprints(ListFingerprintsRequest {})).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().fingerprints),

@@ -45,7 +45,11 @@ impl Inner {
     /// Answers the probe of a former member. It gets nothing but what it needs to stop.
     pub(crate) fn answer_former(&self, node_id: u64, its_applied: u64) -> pb::ProbeResponse {
         self.former_progress.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node_id, its_applied);
+        self.notice_to_former(node_id)
+    }
 
+    /// Returns the answer that stops a former member, unless Raft still needs it.
+    pub(crate) fn notice_to_former(&self, node_id: u64) -> pb::ProbeResponse {
         let Progress { group_epoch, applied } = self.members.progress();
         pb::ProbeResponse {
             cluster_id: self.config.cluster_id.to_string(),

@@ -1,10 +1,10 @@
-//! Fingerprints of the files from which a node gets its secrets and its recipient.
+//! Fingerprints of the files from which a node gets its secrets, its recipient and its certificate.
 //!
 //! Operators change these files on the machines, so the copies that `meridian init` wrote may be withdrawn ones. Each Region
 //! reports what it uses. The control log keeps that with the fingerprints before it.
 
 use super::ControlState;
-use kms_types::RegionName;
+use kms_types::{RegionName, SerialNumber};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most fingerprints of one kind in a Region. The first one always stays, because it is that of `meridian init`.
@@ -21,6 +21,8 @@ pub enum FileKind {
     Principals,
     /// The recipient of the backup folder.
     Recipient,
+    /// The node's certificate, as a [`NodeCertificate`]. Needs [`super::FormatLevel::STABLE`].
+    Certificate,
 }
 
 impl FileKind {
@@ -31,13 +33,47 @@ impl FileKind {
             Self::RootKey => "root-key",
             Self::Principals => "principals",
             Self::Recipient => "recipient",
+            Self::Certificate => "certificate",
         }
     }
 
     /// Parses the result of [`Self::as_str`].
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::RootKey, Self::Principals, Self::Recipient].into_iter().find(|kind| kind.as_str() == name)
+        let all = [Self::RootKey, Self::Principals, Self::Recipient, Self::Certificate];
+        all.into_iter().find(|kind| kind.as_str() == name)
+    }
+
+    /// Returns whether a former file of this kind revives withdrawn access. Backups have the history of these kinds, and an
+    /// operator must accept a return to a former file.
+    #[must_use]
+    pub const fn grants_access(self) -> bool {
+        matches!(self, Self::Principals | Self::Recipient)
+    }
+}
+
+/// A certificate that a node has used. It is on record so that it can be revoked after the node is lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeCertificate {
+    /// The node's number.
+    pub node_id: u64,
+    /// The certificate's serial number.
+    pub serial: SerialNumber,
+}
+
+impl NodeCertificate {
+    /// Returns the text on record; `None` if the serial number is far longer than the 20 bytes of RFC 5280.
+    #[must_use]
+    pub fn fingerprint(&self) -> Option<String> {
+        let text = format!("{}:{}", self.node_id, self.serial);
+        (text.len() <= FINGERPRINT_BYTES_MAX).then_some(text)
+    }
+
+    /// Parses the result of [`Self::fingerprint`].
+    #[must_use]
+    pub fn parse(fingerprint: &str) -> Option<Self> {
+        let (node_id, serial) = fingerprint.split_once(':')?;
+        Some(Self { node_id: node_id.parse().ok()?, serial: SerialNumber::parse(serial).ok()? })
     }
 }
 

@@ -109,7 +109,7 @@ impl FormatLevel {
             Self::STABLE => {
                 "A Region that has missed the change of a secret is reported. A node that returns to a snapshot with memory \
                  tells its own later backup files from those of a clone. Each chain of the audit log gets a folder of its own in \
-                 archives, with its public keys."
+                 archives, with its public keys. The certificate of a replaced or removed node is revoked."
             }
             _ => "",
         }
@@ -178,6 +178,7 @@ impl RecoveryBody {
             Self::ReportSecrets(_) | Self::AcceptSecrets | Self::ReportLosses(_) | Self::AcceptLostItems => {
                 FormatLevel::STABLE
             }
+            Self::ReportFingerprints(files) if files.contains_key(&super::FileKind::Certificate) => FormatLevel::STABLE,
             Self::ReturnDisableOrder(..) | Self::ReportRestore(_) | Self::ReportMirror(_) => FormatLevel::APPLICATIONS,
             Self::RestoreMaterial(body) if body.joins.as_ref().is_some_and(KeptProperties::has_disable_order) => {
                 FormatLevel::APPLICATIONS

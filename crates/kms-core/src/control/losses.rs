@@ -3,7 +3,7 @@
 //! The control log keeps it through a lost disk. The Region's backups have a copy, because the log can go back or be lost too.
 
 use super::fingerprints::{FINGERPRINT_BYTES_MAX, HISTORY_MAX};
-use super::{ControlState, FileKind, Fingerprints, FormatLevel, RegionEntry, RegionRole, SecretId};
+use super::{ControlState, Fingerprints, FormatLevel, RegionEntry, RegionRole, SecretId};
 use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl LossRecord {
 
         self.lost_items.names.iter().all(|name| is_text(name, NAME_BYTES_MAX))
             && self.files.0.values().all(is_history)
-            && !self.files.0.contains_key(&FileKind::RootKey)
+            && self.files.0.keys().all(|kind| kind.grants_access())
     }
 }
 
@@ -86,7 +86,7 @@ impl ControlState {
     pub fn loss_record(&self, region: &RegionName) -> Option<LossRecord> {
         let recovery = &self.region(region)?.recovery;
         let mut files = recovery.fingerprints.clone();
-        files.0.retain(|kind, history| *kind != FileKind::RootKey && history.len() > 1);
+        files.0.retain(|kind, history| kind.grants_access() && history.len() > 1);
 
         let record = LossRecord {
             lost_items: self.lost_items(region),

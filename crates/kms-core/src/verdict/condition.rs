@@ -29,6 +29,8 @@ pub struct Condition {
     pub audit_refusal: Option<String>,
     /// The listeners whose certificates have expired.
     pub expired_certificates: Vec<Listener>,
+    /// The host of `api.url`, if clients get the API's own certificate there and it lacks that name.
+    pub uncertified_api_host: Option<String>,
     /// Multi-Region keys whose newest material it should have installed by now.
     pub keys_without_material: u64,
     /// Whether it has not tried to install them yet, or has no usable multi-Region key at all.

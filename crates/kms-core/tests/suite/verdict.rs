@@ -16,7 +16,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 34] = [
+const FAULTS: [(Fault, &str, Impact); 35] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -44,6 +44,7 @@ const FAULTS: [(Fault, &str, Impact); 34] = [
     (|it| it.former_files = vec![FileKind::Principals], "former-file", Impact::Unhealthy),
     (|it| it.cloned_regions = vec![why()], "second-node", Impact::Unhealthy),
     (|it| it.expired_certificates = vec![Listener::Api], "certificate-expired", Impact::Unhealthy),
+    (|it| it.uncertified_api_host = Some(why()), "certificate-name", Impact::Unhealthy),
     (|it| it.awaits_restore = true, "incomplete", Impact::Degraded),
     (|it| it.lost_changes = vec![why()], "lost-changes", Impact::Unhealthy),
     (|it| it.outdated_files = [FileKind::Recipient].into(), "outdated-file", Impact::Unhealthy),

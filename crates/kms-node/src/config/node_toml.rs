@@ -33,7 +33,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use api::{ApiTls, Forward};
+pub use api::{ApiTls, Forward, https_host_and_port};
 pub(crate) use audit::OldPieces;
 pub use audit::{AuditConfig, KEEP_BYTES, KEEP_DAYS};
 pub use backup::{BackupFolderConfig, BackupRecipients};

@@ -7,11 +7,15 @@ use crate::node::handles::Handles;
 use crate::tls::Peer;
 use http::request::Parts;
 use kms_audit::Elements;
+use kms_control::RevokedPeer;
 use kms_tls::PeerIdentity;
 use kms_types::Rights;
 use std::sync::Arc;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
+
+/// The one call that a Region's revoked certificate can make; see [`RevokedPeer`].
+const PROBE: &str = "/meridian.peer.v1.Peer/Probe";
 
 /// Returns whether a call needs no [`admit`]: it is that of a Region or a principal whose certificate is in force.
 pub(super) fn is_open<B>(handles: &Handles, request: &http::Request<B>) -> bool {
@@ -22,8 +26,9 @@ pub(super) fn is_open<B>(handles: &Handles, request: &http::Request<B>) -> bool 
 
 /// Decides about a call. The refusal of an operator in force is recorded. That of a revoked certificate is only logged,
 /// so that its holder cannot fill the audit log.
-pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), Status> {
+pub(super) async fn admit(handles: &Arc<Handles>, head: &mut Parts) -> Result<(), Status> {
     let peer = head.extensions.get::<Peer>().ok_or_else(|| Status::unauthenticated("no client certificate"))?;
+    let certificate = Arc::clone(&peer.certificate);
     let method = rights::of(head.uri.path());
     let is_reading = matches!(method, Some((_, Need::Anyone | Need::Right(Rights::Read))));
     // It is the way to a majority when every Region is a copy, so there is nothing to catch up with.
@@ -34,10 +39,16 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
         // A Region that was away, or has a new or older store, may not know a revocation yet.
         handles.caught_up.done().await;
     }
-    let certificate = &peer.certificate;
-    if handles.tls.revocations().cover(certificate) {
+    if handles.tls.revocations().cover(&certificate) {
+        let refusal = format!("the certificate {} is revoked", certificate.serial);
+        if let PeerIdentity::Region(region) = &certificate.identity
+            && head.uri.path() == PROBE
+        {
+            head.extensions.insert(RevokedPeer { region: region.clone(), refusal });
+            return Ok(());
+        }
         tracing::warn!(serial = %certificate.serial, holder = ?certificate.identity, "a revoked certificate was refused");
-        return Err(Status::permission_denied(format!("the certificate {} is revoked", certificate.serial)));
+        return Err(Status::permission_denied(refusal));
     }
     let PeerIdentity::Operator(name, held) = &certificate.identity else { return Ok(()) };
     if new_operators::needs_listing(handles, name) {

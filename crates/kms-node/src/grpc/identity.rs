@@ -4,7 +4,7 @@ use super::identity_of;
 use crate::node::identity::identities::KnownPrincipals;
 use crate::node::peers::peer_partitions::PeerPartitions;
 use crate::tls::Peer;
-use kms_control::PeerRegion;
+use kms_control::{PeerRegion, RevokedPeer};
 use kms_service::{Identity, IdentityKind, Origin, RequestId};
 use kms_tls::PeerIdentity;
 use kms_types::{ClusterId, Timestamp};
@@ -13,9 +13,10 @@ use std::sync::Arc;
 use tonic::{Request, Status};
 
 /// Admits the nodes of Regions and passes the calling Region to the peer service. Records the partition that the
-/// caller names.
+/// caller names. A revoked certificate gets neither.
 pub(super) fn admit_regions(mut request: Request<()>, partitions: &PeerPartitions) -> Result<Request<()>, Status> {
     match identity_of(&request)? {
+        PeerIdentity::Region(_) if request.extensions().get::<RevokedPeer>().is_some() => Ok(request),
         PeerIdentity::Region(region) => {
             if let Some(agent) = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok()) {
                 partitions.heard(region, agent);

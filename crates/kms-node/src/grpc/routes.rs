@@ -63,8 +63,8 @@ impl Routes {
                 }
                 let (inner, handles) = (Arc::clone(&inner), Arc::clone(&handles));
                 Box::pin(async move {
-                    let (head, body) = request.into_parts();
-                    match gate::admit(&handles, &head).await {
+                    let (mut head, body) = request.into_parts();
+                    match gate::admit(&handles, &mut head).await {
                         Ok(()) => inner(Request::from_parts(head, body)).await,
                         Err(status) => Ok(status.into_http()),
                     }

@@ -11,6 +11,7 @@ pub(crate) mod write_fence;
 use super::identity::identities::KnownPrincipals;
 use crate::config::NodeConfig;
 use crate::signatures::RegionSigner;
+use crate::tls::NodeTls;
 use fingerprints::OwnFingerprints;
 use kms_crypto::BackupRecipient;
 use kms_types::ClusterId;
@@ -40,6 +41,7 @@ impl Membership {
         config: &NodeConfig,
         registration: Registration,
         principals: &Arc<KnownPrincipals>,
+        tls: &Arc<NodeTls>,
         recipient: Option<&BackupRecipient>,
         review: Arc<Review>,
     ) -> Self {
@@ -47,12 +49,7 @@ impl Membership {
             cluster_id: config.cluster_id.clone(),
             node_id: config.node_id,
             signer: Arc::clone(&registration.signer),
-            fingerprints: Arc::new(OwnFingerprints::new(
-                config.region.clone(),
-                registration.role,
-                principals,
-                recipient,
-            )),
+            fingerprints: Arc::new(OwnFingerprints::new(config, registration.role, principals, tls, recipient)),
             registration,
             review,
             destruction: Destruction::default(),

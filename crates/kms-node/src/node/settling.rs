@@ -144,7 +144,7 @@ impl Handles {
         }
         let fingerprints = &self.member.fingerprints;
         let lacks_secrets = level >= FormatLevel::STABLE && fingerprints.unreported_secrets(entry).is_some();
-        if lacks_secrets || level >= FormatLevel::STAMPS && !fingerprints.are_reported(entry) {
+        if lacks_secrets || level >= FormatLevel::STAMPS && !fingerprints.are_reported(entry, level) {
             return Some("reports the fingerprints of its files");
         }
         if self.backups.folder.as_ref().is_some_and(|folder| folder.is_opening()) {

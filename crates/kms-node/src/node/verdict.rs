@@ -48,6 +48,12 @@ impl Handles {
             start: self.start(&status, is_folder_read.unwrap_or(true)),
             audit_refusal: self.audit.refusal().map(str::to_owned),
             expired_certificates: self.expired_certificates(),
+            // A witness has no callers.
+            uncertified_api_host: if self.is_witness() {
+                None
+            } else {
+                self.tls.uncertified_api_host().map(str::to_owned)
+            },
             keys_without_material: u64::try_from(self.keys.missing.overdue()).unwrap_or(u64::MAX),
             has_too_little_material: self.keys.missing.serves_too_few(),
             presumed_expiries: published.read(|regional, control| presumed_expiries(region, regional, control)),

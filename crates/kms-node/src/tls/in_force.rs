@@ -9,13 +9,15 @@ use arc_swap::ArcSwap;
 use kms_core::control::Operators;
 use kms_proto::cluster::v1::DescribeCertificatesResponse;
 use kms_tls::TlsFiles;
-use kms_tls::pki::server_name;
-use kms_tls::{ClientTls, Credentials, NamedClients, Revocations, TlsError, api_server_config, certificates};
-use kms_types::{ClusterId, RegionName};
+use kms_tls::pki::{chain, server_name};
+use kms_tls::{
+    ClientTls, Credentials, NamedClients, Presented, Revocations, TlsError, api_server_config, certificates,
+};
+use kms_types::{ClusterId, RegionName, SerialNumber};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The node that its certificate has to name.
 #[derive(Clone, Debug)]
@@ -48,6 +50,9 @@ pub(crate) struct NodeTls {
     review: ArcSwap<Review>,
     api: Option<ApiCertificate>,
     xks: Option<ApiCertificate>,
+    /// The name that the certificate of the AWS KMS API needs, if it is known.
+    api_host: Option<String>,
+    lacks_api_host: AtomicBool,
 }
 
 /// The certificate of the AWS KMS API, or of the external key store.
@@ -81,7 +86,11 @@ impl NodeTls {
         let xks =
             config.xks.as_ref().and_then(|xks| Some(ApiCertificate::load(xks.tls.as_ref()?, xks.clients.as_ref())));
         match (Self::load(&config.tls, config.api_tls.as_ref(), name), xks.transpose()) {
-            (Ok(tls), Ok(xks)) => Ok(Self { xks, ..tls }),
+            (Ok(tls), Ok(xks)) => {
+                let tls = Self { xks, api_host: config.direct_api_host(), ..tls };
+                tls.review_api_host();
+                Ok(tls)
+            }
             (tls, xks) => Err(tls.err().into_iter().flatten().chain(xks.err()).collect()),
         }
     }
@@ -102,6 +111,8 @@ impl NodeTls {
                 generation: Arc::default(),
                 api,
                 xks: None,
+                api_host: None,
+                lacks_api_host: AtomicBool::new(false),
             }),
             (cluster, api) => Err(cluster.err().into_iter().chain(api.err()).collect()),
         }
@@ -133,7 +144,26 @@ impl NodeTls {
     /// # Errors
     /// [`TlsError`] names the file that cannot be used; the former certificate stays in force.
     pub(crate) fn reload_api(&self, files: &ApiTls) -> Result<(), TlsError> {
-        self.api.as_ref().map_or(Ok(()), |api| api.reload(files, None))
+        self.api.as_ref().map_or(Ok(()), |api| api.reload(files, None))?;
+        self.review_api_host();
+        Ok(())
+    }
+
+    fn review_api_host(&self) {
+        if let (Some(api), Some(host)) = (&self.api, &self.api_host) {
+            self.lacks_api_host.store(!chain::has_name(&api.review.load().chain, host), Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the name that the certificate of the AWS KMS API needs and lacks.
+    pub(crate) fn uncertified_api_host(&self) -> Option<&str> {
+        if self.lacks_api_host.load(Ordering::Relaxed) { self.api_host.as_deref() } else { None }
+    }
+
+    /// Returns the serial number of the node's own certificate in force.
+    pub(crate) fn serial(&self) -> Option<SerialNumber> {
+        let own = Presented::from_chain(Some(&self.review.load().chain), &self.name.cluster_id);
+        own.ok().map(|own| own.serial)
     }
 
     /// Reads the certificate of the external key store and the authorities of its clients again, for later connections.

@@ -3,7 +3,7 @@
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, RootCertStore};
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +55,13 @@ pub fn verify(
     let asked = ServerName::try_from(name).map_err(|error| other(&error))?;
     let as_server = of_servers.map_err(|error| other(&error))?.verify_server_cert(own, intermediates, &asked, &[], at);
     as_server.map(drop).map_err(|error| fault_of(&error, "serverAuth", name))
+}
+
+/// Returns whether the first certificate of a chain is valid for a DNS name or an IP address.
+#[must_use]
+pub fn has_name(chain: &[CertificateDer<'_>], host: &str) -> bool {
+    let Some(Ok(own)) = chain.first().map(ParsedCertificate::try_from) else { return false };
+    ServerName::try_from(host).is_ok_and(|name| rustls::client::verify_server_name(&own, &name).is_ok())
 }
 
 fn fault_of(error: &rustls::Error, usage: &'static str, name: &str) -> ChainFault {

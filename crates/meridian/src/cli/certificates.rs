@@ -1,23 +1,23 @@
 //! `meridian certificates`: further certificates of a cluster that `meridian init` made.
 
+pub(super) mod former;
+pub(super) mod names;
 mod replacement;
 
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
+use super::node_directory::TAKE_OFFLINE;
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use kms_client::Cluster;
 use kms_client::operators;
-use kms_tls::pem_file;
 use kms_tls::pki::{self, Authority, Issued, PkiError, principal_uri};
 use kms_tls::{PeerIdentity, Presented};
 use kms_types::{OperatorName, SerialNumber};
-use rustls::pki_types::CertificateDer;
-use std::net::IpAddr;
+use names::hosts_of;
 use std::path::{Path, PathBuf};
-use x509_parser::extensions::GeneralName;
 
 /// Issue certificates with the key of a cluster's authority, and revoke them.
 #[derive(Debug, Args)]
@@ -125,6 +125,7 @@ fn renew(directory: &Path, regions: &[String]) -> anyhow::Result<()> {
         output::line(format_args!("{0}/{name}.pem and {0}/{name}-key.pem are new.", place.display()));
     }
     replacement::warn_of_early_certificates(directory);
+    output::note(TAKE_OFFLINE);
     Ok(())
 }
 
@@ -166,34 +167,6 @@ fn renew_operator(authority: &Authority, cluster: &Cluster, directory: &Path) ->
         }
         _ => authority.issue_operator(),
     }
-}
-
-/// Returns the names for a new certificate of a node: those of the one in its directory, and the host of its address.
-fn hosts_of(directory: &Path, address: &str) -> anyhow::Result<Vec<String>> {
-    let host = address.rsplit_once(':').context("an endpoint has no port")?.0;
-    let mut hosts = hosts_in(&directory.join("node.pem"));
-    hosts.push(host.trim_start_matches('[').trim_end_matches(']').to_owned());
-    Ok(hosts)
-}
-
-/// Returns [`names_in`] of the certificate in a file; none if it is unreadable.
-fn hosts_in(file: &Path) -> Vec<String> {
-    names_in(&pem_file::certificates(file).map(|found| found.der).unwrap_or_default())
-}
-
-/// Returns the DNS names and addresses of a certificate, by which clients may reach its node.
-fn names_in(chain: &[CertificateDer<'_>]) -> Vec<String> {
-    let Some(own) = pki::chain::parsed(chain).next() else { return Vec::new() };
-    let Ok(Some(names)) = own.subject_alternative_name() else { return Vec::new() };
-    let host = |name: &GeneralName<'_>| match *name {
-        GeneralName::DNSName(name) => Some(name.to_owned()),
-        GeneralName::IPAddress(bytes) => {
-            let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-            Some(address.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()?.to_string())
-        }
-        _ => None,
-    };
-    names.value.general_names.iter().filter_map(host).collect()
 }
 
 fn principal(directory: &Path, name: &str) -> anyhow::Result<()> {

@@ -45,8 +45,8 @@ Then copy DIR/<region> to each machine, run `meridian node --config node.toml` t
 the cluster with `meridian status --cluster DIR/cluster.toml`. With --systemd, each directory has a
 unit too, and the paths in node.toml are those of the unit. DIR/aws.config is for AWS_CONFIG_FILE.
 
-Move DIR/ca/ca-key.pem offline: it can issue certificates for every operator. Back up each root.key
-separately from the data: without it, a Region's keys cannot be decrypted.")]
+Afterwards move DIR/ca/ca-key.pem and each root.key and node-key.pem to offline storage: they give
+access to key material. Without its root.key, a Region's keys cannot be decrypted.")]
 pub(crate) struct InitArgs {
     /// Directory to write to; must not exist or be empty.
     #[arg(long, value_name = "DIR")]
@@ -94,7 +94,7 @@ pub(super) fn write(args: &InitArgs) -> anyhow::Result<Vec<Member>> {
     let administrator = Administrator::generate()?;
     let principals = administrator.principals(partition, account);
     let peers: Vec<Peer> = members.iter().map(|member| member.node.clone()).collect();
-    for Member { node, names, settings, .. } in &members {
+    for Member { node, names, settings, api_url, .. } in &members {
         // A witness ignores its backup folder, but the same commands install every member.
         let backups = backups.as_ref();
         let directories = NodeDirectories {
@@ -103,6 +103,7 @@ pub(super) fn write(args: &InitArgs) -> anyhow::Result<Vec<Member>> {
             partition,
             authority: &authority,
             principals: &principals,
+            api_url: api_url.as_deref(),
             peers: &peers,
             backups: backups.map(|backups| &backups.section),
             audit_retention: audit_retention.as_ref(),

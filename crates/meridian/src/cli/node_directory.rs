@@ -1,5 +1,6 @@
 //! The directory that is copied to a Region's machine: configuration, certificate, root key and principals.
 
+pub(super) mod api_names;
 pub(super) mod systemd;
 
 use super::init::standby;
@@ -18,6 +19,8 @@ pub(super) const ROOT_KEY: &str = "root.key";
 pub(super) const PRINCIPALS: &str = "principals.toml";
 /// File of a node's configuration.
 pub(super) const NODE_TOML: &str = "node.toml";
+/// The advice of every command that leaves a node's secrets in the operator's directory.
+pub(super) const TAKE_OFFLINE: &str = "After the installation, move each root.key and node-key.pem to offline storage, with ca-key.pem (docs/install.md).";
 /// Data directory of a node with systemd.
 pub(super) const SYSTEMD_DATA_DIR: &str = systemd::DATA_DIR;
 /// Data directory of a node in a container. It is below its volume, whose top directory may belong to root.
@@ -105,6 +108,8 @@ pub(super) struct NodeDirectories<'a> {
     pub(super) partition: Partition,
     pub(super) authority: &'a Authority,
     pub(super) principals: &'a str,
+    /// The URL of the node's API, if clients use another name than its host.
+    pub(super) api_url: Option<&'a str>,
     /// The members of the cluster.
     pub(super) peers: &'a [Peer],
     /// The section for backups, if the nodes get one.
@@ -160,7 +165,7 @@ impl NodeDirectories<'_> {
             founds_at_once: false,
             data_dir: settings.data_dir(),
             api_listen: anywhere(settings.api_port),
-            api_url: None,
+            api_url: self.api_url,
             api_tls: Some(("node.pem", "node-key.pem")),
             grpc_listen: anywhere(settings.grpc_port),
             ops_listen: SocketAddr::new(settings.ops_address.unwrap_or(usual_ops), settings.ops_port),

@@ -2,6 +2,7 @@
 
 mod show;
 
+use super::certificates::former::FormerCertificates;
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
 use crate::output::{self, Format};
@@ -36,7 +37,7 @@ enum RecoverCommand {
     #[command(after_help = "Examples:
   meridian recover plan --cluster prod")]
     Plan,
-    /// Give up the lost Regions and form a new group of the surviving ones.
+    /// Give up the lost Regions, form a new group of the surviving ones, and revoke the lost nodes' certificates.
     #[command(after_help = "Examples:
   meridian recover apply --plan 6d1f0c2ab3e49587 --cluster prod")]
     Apply {
@@ -65,6 +66,10 @@ pub(crate) fn run(args: RecoverArgs) -> anyhow::Result<()> {
             match args.output {
                 Format::Json => output::sorted_json(&recovery)?,
                 Format::Table => show::formed(&recovery),
+            }
+            // After a failure, `region replace` and `region remove` revoke them. One of the two follows for each lost Region.
+            if args.cluster.file().is_some() {
+                runtime.block_on(FormerCertificates::on_record(None).try_to_revoke(&client));
             }
         }
     }

@@ -7,6 +7,7 @@ mod extend_lease;
 mod held_dates;
 mod inherited;
 mod list;
+mod names;
 mod node_file;
 mod placement;
 mod remove;

@@ -105,7 +105,7 @@ impl ControlState {
         // A Region reports a former file only if an operator has chosen it.
         let goes_back = report
             .iter()
-            .any(|(kind, file)| *kind != FileKind::RootKey && old.recovery.fingerprints.has_withdrawn(*kind, file));
+            .any(|(kind, file)| kind.grants_access() && old.recovery.fingerprints.has_withdrawn(*kind, file));
         if goes_back && self.format_level >= FormatLevel::STABLE {
             entry.recovery.secrets.note_acceptance(at);
         }

@@ -1,7 +1,7 @@
 //! The fingerprints of the Regions' files, and the secrets in them.
 
 use super::*;
-use kms_core::control::{FileKind, FormatLevel, RecoveryBody, SECRETS_MAX, SecretId, SecretsInUse};
+use kms_core::control::{FileKind, FormatLevel, NodeCertificate, RecoveryBody, SECRETS_MAX, SecretId, SecretsInUse};
 
 pub(super) fn report(fingerprint: &str) -> ControlBody {
     ControlBody::Recovery(RecoveryBody::ReportFingerprints([(FileKind::Principals, fingerprint.to_owned())].into()))
@@ -52,6 +52,23 @@ fn a_regions_own_history_shows_that_it_has_gone_back_to_a_former_file() {
 
     log.does(&a(), report(""));
     assert!(!has_gone_back(&log, a(), "second"), "a file that was only away may return");
+}
+
+#[test]
+fn certificates_are_on_record_from_their_level_and_stay_out_of_backups() {
+    let mut log = Log::with_key(false);
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STABLE));
+    for certificate in ["1:a", "1:b", "1:a"] {
+        let files = [(FileKind::Certificate, certificate.to_owned())].into();
+        let body = ControlBody::Recovery(RecoveryBody::ReportFingerprints(files));
+        assert_eq!(body.level(), FormatLevel::STABLE);
+        log.does(&a(), body);
+    }
+
+    let recorded = log.state.region(&a()).unwrap().recovery.fingerprints.present(FileKind::Certificate);
+    assert_eq!(recorded.and_then(NodeCertificate::parse).unwrap().fingerprint().as_deref(), Some("1:a"));
+    // A new cluster uses the node numbers again. A return to a certificate does not accept former files either.
+    assert_eq!(log.state.loss_record(&a()), None);
 }
 
 pub(super) fn secrets(principals: &[u64], recipient: Option<u64>) -> ControlBody {

@@ -48,6 +48,20 @@ impl NodeConfig {
             None => format!("{scheme}://{}", self.api_listen),
         })
     }
+
+    /// Returns the host of `api.url` if clients make their TLS connection there with this node. Another scheme or port than the
+    /// listener's shows a proxy, which may end TLS with a certificate of its own.
+    pub(crate) fn direct_api_host(&self) -> Option<String> {
+        let (host, port) = https_host_and_port(self.api_url.as_deref()?)?;
+        (self.api_tls.is_some() && port == self.api_listen.port()).then_some(host)
+    }
+}
+
+/// Returns the host of an `https` URL, without the brackets of an IPv6 address, and its port.
+pub fn https_host_and_port(url: &str) -> Option<(String, u16)> {
+    let url = url.parse::<http::Uri>().ok().filter(|url| url.scheme_str() == Some("https"))?;
+    let host = url.host()?.trim_start_matches('[').trim_end_matches(']');
+    Some((host.to_owned(), url.port_u16().unwrap_or(443)))
 }
 
 impl Checker {

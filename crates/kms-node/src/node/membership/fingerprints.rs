@@ -1,11 +1,12 @@
-//! The fingerprints of this node's root key, principals file and recipient; see [`kms_core::control::Fingerprints`].
+//! The fingerprints of this node's root key, principals file, recipient and certificate; see [`kms_core::control::Fingerprints`].
 
 use crate::config::NodeConfig;
 use crate::node::identity::identities::KnownPrincipals;
 use crate::node::key_hierarchy::region_keys::{self, root};
+use crate::tls::NodeTls;
 use kms_core::control::{
-    ClusterFingerprints, ControlState, FileKind, Fingerprints, RegionEntry, RegionRole, SECRETS_MAX, SecretId,
-    SecretsInUse,
+    ClusterFingerprints, ControlState, FileKind, Fingerprints, FormatLevel, NodeCertificate, RegionEntry, RegionRole,
+    SECRETS_MAX, SecretId, SecretsInUse,
 };
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1 as pb;
@@ -28,6 +29,8 @@ pub(crate) enum RootKeyUse {
 #[derive(Debug)]
 pub(crate) struct OwnFingerprints {
     region: RegionName,
+    node_id: u64,
+    tls: Arc<NodeTls>,
     /// `None` on a witness.
     principals: Option<Arc<KnownPrincipals>>,
     /// `None` without a backup folder.
@@ -38,13 +41,16 @@ pub(crate) struct OwnFingerprints {
 
 impl OwnFingerprints {
     pub(crate) fn new(
-        region: RegionName,
+        config: &NodeConfig,
         role: RegionRole,
         principals: &Arc<KnownPrincipals>,
+        tls: &Arc<NodeTls>,
         recipient: Option<&BackupRecipient>,
     ) -> Self {
         Self {
-            region,
+            region: config.region.clone(),
+            node_id: config.node_id,
+            tls: Arc::clone(tls),
             principals: (role == RegionRole::Full).then(|| Arc::clone(principals)),
             recipient: recipient.map(BackupRecipient::fingerprint),
             root_key: Mutex::default(),
@@ -69,8 +75,8 @@ impl OwnFingerprints {
     fn gone_back(&self, history: &Fingerprints) -> BTreeMap<FileKind, String> {
         let mut files = self.in_use();
         files.retain(|kind, own| match kind {
-            // `examine_root_key` has decided.
-            FileKind::RootKey => false,
+            // `examine_root_key` has decided about the root key, and a former certificate is valid until it is revoked.
+            FileKind::RootKey | FileKind::Certificate => false,
             FileKind::Principals => history.has_gone_back_to(*kind, own) && !self.has_only_lost_principals(history),
             FileKind::Recipient => history.has_gone_back_to(*kind, own),
         });
@@ -93,9 +99,16 @@ impl OwnFingerprints {
         files
     }
 
-    /// Returns the fingerprints of the files in use that the Region's entry lacks.
-    pub(super) fn unreported(&self, entry: &RegionEntry) -> BTreeMap<FileKind, String> {
+    fn certificate(&self) -> Option<String> {
+        NodeCertificate { node_id: self.node_id, serial: self.tls.serial()? }.fingerprint()
+    }
+
+    /// Returns the fingerprints of the files in use that the Region's entry lacks, and can have at this level.
+    pub(super) fn unreported(&self, entry: &RegionEntry, level: FormatLevel) -> BTreeMap<FileKind, String> {
         let mut files = self.to_report(&entry.recovery.fingerprints);
+        if level >= FormatLevel::STABLE {
+            files.extend(self.certificate().map(|certificate| (FileKind::Certificate, certificate)));
+        }
         files.retain(|kind, own| entry.recovery.fingerprints.present(*kind).unwrap_or_default() != own.as_str());
         files
     }
@@ -121,9 +134,9 @@ impl OwnFingerprints {
     }
 
     /// Returns whether all files have been examined, and the Region's entry has their fingerprints.
-    pub(crate) fn are_reported(&self, entry: &RegionEntry) -> bool {
+    pub(crate) fn are_reported(&self, entry: &RegionEntry, level: FormatLevel) -> bool {
         let is_examined = self.root_key.lock().is_some();
-        is_examined && self.unreported(entry).is_empty()
+        is_examined && self.unreported(entry, level).is_empty()
     }
 
     /// Returns the fingerprints in the control state, with those that this Region has not reported yet.

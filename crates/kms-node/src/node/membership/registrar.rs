@@ -268,8 +268,9 @@ impl Registrar {
 
     /// Reports the files and secrets that are not the ones in the entry.
     async fn report_fingerprints(&self, entry: &RegionEntry) {
-        let changed = self.parts.fingerprints.unreported(entry);
-        if !changed.is_empty() && self.parts.control.state().format_level() >= FormatLevel::STAMPS {
+        let level = self.parts.control.state().format_level();
+        let changed = self.parts.fingerprints.unreported(entry, level);
+        if !changed.is_empty() && level >= FormatLevel::STAMPS {
             self.propose(ControlBody::Recovery(RecoveryBody::ReportFingerprints(changed))).await;
         }
         if self.parts.control.state().format_level() >= FormatLevel::STABLE

@@ -244,7 +244,12 @@ fn positions() -> impl Strategy<Value = Vec<Position>> {
 }
 
 fn file_kind() -> impl Strategy<Value = FileKind> {
-    prop_oneof![Just(FileKind::RootKey), Just(FileKind::Principals), Just(FileKind::Recipient)]
+    prop_oneof![
+        Just(FileKind::RootKey),
+        Just(FileKind::Principals),
+        Just(FileKind::Recipient),
+        Just(FileKind::Certificate)
+    ]
 }
 
 pub(crate) fn kept() -> impl Strategy<Value = KeptProperties> {

@@ -154,7 +154,8 @@ pub(super) fn run(args: &ReplacementArgs) -> anyhow::Result<()> {
     output::line(format_args!(
         "The authority is replaced.\n  \
          - Give {dir}/ca/ca.pem to every application, proxy, operator and principal, so that they drop the former one.\n  \
-         - Move {dir}/ca/ca-key.pem offline. Destroy the former key: {dir}/ca/former-ca-key.pem, and its copies."
+         - Move {dir}/ca/ca-key.pem and {dir}/REGION/node-key.pem offline.\n  \
+         - Destroy the former key: {dir}/ca/former-ca-key.pem, and its copies."
     ));
     warn_of_absent_regions(args);
     Ok(())

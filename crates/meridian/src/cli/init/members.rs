@@ -1,6 +1,7 @@
 //! The members of a new cluster, with their addresses and names.
 
-use crate::cli::node_directory::{NodeSettings, host_name, region_name, with_port};
+use crate::cli::node_directory::api_names::{ApiNameArgs, api_url, name};
+use crate::cli::node_directory::{NodeSettings, region_name};
 use crate::exit::Failure;
 use clap::Args;
 use kms_core::control::RegionRole;
@@ -17,10 +18,8 @@ pub(super) struct MemberArgs {
     /// A member that only votes and holds no keys, for two Regions.
     #[arg(long = "witness", value_name = "REGION=HOST[:PORT]", value_parser = place)]
     witnesses: Vec<Place>,
-    /// A further name or address under which clients reach the AWS KMS API, for the certificate of one Region or of all;
-    /// repeat per name. A Region's first own name is its endpoint in aws.config.
-    #[arg(long = "api-name", value_name = "[REGION=]NAME", value_parser = api_name)]
-    api_names: Vec<(Option<RegionName>, String)>,
+    #[command(flatten)]
+    api_names: ApiNameArgs,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +38,8 @@ pub(in crate::cli) struct Member {
     pub(super) names: Vec<String>,
     /// The URL of its AWS KMS API.
     pub(super) endpoint: String,
+    /// That URL, if it has another name than the host.
+    pub(super) api_url: Option<String>,
     /// The common settings with its own ports.
     pub(super) settings: NodeSettings,
 }
@@ -63,20 +64,17 @@ impl MemberArgs {
                 settings.api_port = other.settings.api_port.saturating_add(1);
                 settings.ops_port = other.settings.ops_port.saturating_add(1);
             }
-            let named = |wanted: Option<&RegionName>| -> Vec<String> {
-                self.api_names.iter().filter(|(of, _)| of.as_ref() == wanted).map(|(_, name)| name.clone()).collect()
-            };
-            let own = named(Some(region));
+            let own_url = self.api_names.given_for(Some(region)).first().map(|name| api_url(name, settings.api_port));
             members.push(Member {
                 node: Peer { region: region.clone(), node_id, address: settings.address(host), role },
                 host: host.clone(),
-                endpoint: format!("https://{}", with_port(own.first().unwrap_or(host), settings.api_port)),
-                names: [vec![host.clone()], own, named(None)].concat(),
+                endpoint: own_url.clone().unwrap_or_else(|| api_url(host, settings.api_port)),
+                api_url: own_url,
+                names: [vec![host.clone()], self.api_names.of(region)].concat(),
                 settings,
             });
         }
-        let mut named = self.api_names.iter().filter_map(|(region, _)| region.as_ref());
-        match named.find(|region| !self.regions.iter().any(|place| place.region == **region)) {
+        match self.api_names.regions().find(|region| !self.regions.iter().any(|place| place.region == **region)) {
             Some(unknown) => Err(Failure::usage(format!("--api-name names {unknown}, but no --region does"))),
             None => Ok(members),
         }
@@ -122,25 +120,15 @@ fn place(value: &str) -> Result<Place, String> {
     }
 }
 
-fn api_name(value: &str) -> Result<(Option<RegionName>, String), String> {
-    match value.split_once('=') {
-        Some((region, host)) => Ok((Some(region_name(region)?), name(host)?)),
-        None => Ok((None, name(value)?)),
-    }
-}
-
-fn name(host: &str) -> Result<String, String> {
-    host_name(host).map_err(|_about_ports| format!("`{host}` is not a host name or address"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cli::node_directory::DEFAULTS;
+    use crate::cli::node_directory::api_names::api_name;
 
     fn members(regions: &[&str], witnesses: &[&str], names: &[&str]) -> Result<Vec<Member>, Failure> {
         let places = |texts: &[&str]| texts.iter().map(|text| place(text).unwrap()).collect();
-        let api_names = names.iter().map(|text| api_name(text).unwrap()).collect();
+        let api_names = ApiNameArgs { api_names: names.iter().map(|text| api_name(text).unwrap()).collect() };
         MemberArgs { regions: places(regions), witnesses: places(witnesses), api_names }.members(&DEFAULTS)
     }
 

@@ -1,6 +1,6 @@
 //! `meridian region add`: a new Region, or a witness.
 
-use super::placement::{Place, PlacementArgs, Site, place};
+use super::placement::{Place, PlacementArgs, Repeat, Site, place};
 use crate::cli::cluster::ClusterArgs;
 use crate::output::{self, Format};
 use clap::Args;
@@ -31,18 +31,19 @@ pub(super) struct AddArgs {
 pub(super) async fn run(cluster: &ClusterArgs, args: AddArgs, format: Format) -> anyhow::Result<()> {
     let (site, region) = (Site::of(cluster), &args.place.0);
     site.check_host(&args.place)?;
+    args.placement.check_names(region)?;
     let client = cluster.connect()?;
     let members = members::confirmed(&client, region).await?;
     let asked = Asked { witness: args.witness, ..args.placement.asked(site, &args.place) };
     let (node_id, may_lose) = match add::plan(&members, region, asked)? {
         Finding::Complete(member, may_lose) => {
             if matches!(site, Site::Machines(_)) {
-                args.placement.repeat((site, &args.place), &client, (&members, &member), false).await?;
+                args.placement.repeat((site, &args.place), &client, (&members, &member), Repeat::default()).await?;
             }
             return report(&Addition::of(member, may_lose), format);
         }
         Finding::Joining(member, may_lose) => {
-            args.placement.repeat((site, &args.place), &client, (&members, &member), false).await?;
+            args.placement.repeat((site, &args.place), &client, (&members, &member), Repeat::default()).await?;
             output::note(may_lose.sentence());
             (member.node_id, may_lose)
         }
@@ -88,7 +89,13 @@ async fn carry_out(
             former.node_id, former.address
         ));
     }
-    directory.map_or(Ok(()), |directory| directory.write())?;
+    if let Some(directory) = directory {
+        // The certificate of an earlier node with this Region's name would be a member's again.
+        if members.members.iter().any(|member| member.region == region.as_str()) {
+            directory.former_certificates().try_to_revoke(client).await;
+        }
+        directory.write()?;
+    }
     Ok(node_id)
 }
 

@@ -3,12 +3,15 @@
 //! It is put together before the cluster changes, so that a missing file stops the command in time. It is written
 //! afterwards, so that a refused change leaves the files of the former node as they are.
 
-use super::inherited;
 use super::node_file::{NodeFile, NodeOptions};
 use super::secrets::{self, RootKey};
+use super::{inherited, names};
+use crate::cli::certificates::former::FormerCertificates;
 use crate::cli::init::backups::RECIPIENT;
 use crate::cli::init::standby;
-use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY};
+use crate::cli::node_directory::api_names::ApiNameArgs;
+use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY, TAKE_OFFLINE};
+use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use kms_client::Client;
@@ -33,6 +36,9 @@ pub(super) struct Directory {
     principals: Zeroizing<String>,
     node: Peer,
     host: String,
+    /// The names in its certificate.
+    names: Vec<String>,
+    former_certificates: FormerCertificates,
     peers: Vec<Peer>,
     node_file: NodeFile,
     /// The file of the node's root key, if the operator's machine has it.
@@ -45,6 +51,15 @@ pub(super) fn base_of(cluster_file: &Path) -> &Path {
     cluster_file.parent().unwrap_or(Path::new("."))
 }
 
+/// Opens the authority beside the cluster file.
+///
+/// # Errors
+/// Fails when its key is not there.
+pub(super) fn authority(cluster_id: &ClusterId, base: &Path) -> anyhow::Result<Authority> {
+    Authority::open(cluster_id, &base.join("ca"))
+        .context("the node needs a certificate; is the authority's key still in offline storage?")
+}
+
 impl Directory {
     /// Puts together the directory `path` for a node.
     ///
@@ -55,7 +70,7 @@ impl Directory {
         client: &Client,
         members: &MemberList,
         node: Peer,
-        options: NodeOptions,
+        (options, api_names): (NodeOptions, &ApiNameArgs),
     ) -> anyhow::Result<Self> {
         let (base, cluster) = (base_of(cluster_file), Cluster::from_file(cluster_file)?);
         let (host, port) =
@@ -66,11 +81,14 @@ impl Directory {
         let places = [path.clone(), base.join(node.region.as_str())];
         let known = kms_client::members::fingerprints(client, members).await?;
         let of_others = cluster.endpoints.iter().map(|(region, _)| base.join(region.as_str()));
+        let is_former = |place: &&Path| !matches!(NodeFile::read(place), Ok(Some(file)) if file.is_for(node.node_id));
+        let of_former = places.iter().map(PathBuf::as_path).filter(is_former);
         let mut directory = Self {
+            former_certificates: FormerCertificates::with_directories(&node.region, &cluster.cluster_id, of_former),
+            names: vec![host.to_owned()],
             cluster_file: cluster_file.to_owned(),
             partition: Partition::parse(&members.partition).unwrap_or_default(),
-            authority: Authority::open(&cluster.cluster_id, &base.join("ca"))
-                .context("the node needs a certificate; is the authority's key still in offline storage?")?,
+            authority: authority(&cluster.cluster_id, base)?,
             principals: match node.role {
                 RegionRole::Witness => Zeroizing::new(config::NO_PRINCIPALS.to_owned()),
                 RegionRole::Full => {
@@ -102,6 +120,13 @@ impl Directory {
         let mut options = options;
         options.grpc_port = options.grpc_port.or(is_new.then_some(port));
         file.apply(options);
+
+        let region = &directory.node.region;
+        names::set_url(&mut file, api_names, region, members, base);
+        directory.names.extend(api_names.of(region));
+        directory.names.extend(file.api_host());
+        directory.names.extend(names::former(client, members, region, &places).await);
+
         if file.is_for_standby() {
             standby::address(&directory.host)?;
         }
@@ -114,7 +139,28 @@ impl Directory {
 
     /// Returns whether the node gets a root key that the Region did not have.
     pub(super) fn has_new_root_key(&self) -> bool {
-        matches!(self.compared_root_key, RootKey::New(_))
+        matches!(self.compared_root_key, RootKey::Missing | RootKey::New(_))
+    }
+
+    /// Checks that the Region gets a new root key only if the operator wants one.
+    ///
+    /// # Errors
+    /// Fails when its file is not here, as after the installation, unless `wants_new` is set.
+    pub(super) fn check_root_key(&self, wants_new: bool) -> Result<(), Failure> {
+        if wants_new || self.compared_root_key != RootKey::Missing {
+            return Ok(());
+        }
+        let region = &self.node.region;
+        Err(Failure::configuration(format!(
+            "{} is missing; copy it there from offline storage. If the root key of {region} is lost or stolen, use `region \
+             replace` with --new-root-key. Nothing was changed",
+            self.path.join(ROOT_KEY).display()
+        )))
+    }
+
+    /// Returns the certificates of the Region's former nodes. [`Self::write`] overwrites one of them.
+    pub(super) const fn former_certificates(&self) -> &FormerCertificates {
+        &self.former_certificates
     }
 
     /// Returns what a plan says about the root key.
@@ -135,7 +181,7 @@ impl Directory {
     /// # Errors
     /// Fails when a file cannot be written.
     pub(super) fn write(&self) -> anyhow::Result<()> {
-        self.common(&DEFAULTS).write_credentials(&self.path, &self.node, std::slice::from_ref(&self.host))?;
+        self.common(&DEFAULTS).write_credentials(&self.path, &self.node, &self.names)?;
         // The directory may have had an older one.
         files::replace(&self.path.join(PRINCIPALS), self.principals.as_bytes(), 0o600)?;
         let root_key = self.path.join(ROOT_KEY);
@@ -158,13 +204,18 @@ impl Directory {
         if !copies.is_empty() {
             output::note(format_args!("Install these copies beside node.toml, and keep them up to date: {copies}"));
         }
+        let clients = match self.node_file.api_url() {
+            Some(url) => format!("Make sure that {url} leads clients to the new node"),
+            None => "Give clients the Region's address".to_owned(),
+        };
         output::note(format_args!(
-            "Give clients the Region's address. {} is unchanged.",
+            "{clients}. {} is unchanged.",
             base_of(&self.cluster_file).join("aws.config").display()
         ));
         if let Some(folder) = self.node_file.backup_directory() {
             output::note(format_args!("The machine needs the backup folder {folder}."));
         }
+        output::note(TAKE_OFFLINE);
         Ok(())
     }
 
@@ -177,6 +228,7 @@ impl Directory {
             authority,
             principals,
             peers,
+            api_url: None,
             backups: None,
             audit_retention: None,
         }

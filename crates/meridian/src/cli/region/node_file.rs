@@ -2,6 +2,7 @@
 
 use super::inherited::Inherited;
 use crate::cli::init::standby;
+use crate::cli::node_directory::api_names::api_url;
 use crate::cli::node_directory::{CONTAINER_DATA_DIR, NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
 use crate::exit::Failure;
 use anyhow::Context as _;
@@ -9,7 +10,7 @@ use clap::Args;
 use kms_core::orders::host_and_port;
 use kms_crypto::BackupRecipient;
 use kms_files::{files, text_file};
-use kms_node::config::{Peer, Setting, Settings, file_names, raft_timing_ms, with_peers};
+use kms_node::config::{Peer, Setting, Settings, file_names, https_host_and_port, raft_timing_ms, with_peers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -19,6 +20,8 @@ use toml::{Table, Value};
 const IDENTITY: [&str; 7] = ["region", "partition", "cluster_id", "node_id", "bootstrap", "tls", "peer"];
 /// The key that names the recipient of the backup folder.
 const RECIPIENT: &str = "backup.recipient";
+/// The key with the URL under which clients reach the API.
+const API_URL: &str = "api.url";
 /// Addresses to listen on. On another host only their ports stay.
 const LISTENERS: [&str; 3] = ["api.listen", "grpc.listen", "ops.listen"];
 
@@ -154,6 +157,24 @@ impl NodeFile {
         self.text("backup.directory")
     }
 
+    /// Returns `api.url`.
+    pub(super) fn api_url(&self) -> Option<&str> {
+        self.text(API_URL)
+    }
+
+    /// Returns the host of `api.url`, unless clients use no TLS.
+    pub(super) fn api_host(&self) -> Option<String> {
+        Some(https_host_and_port(self.api_url()?)?.0)
+    }
+
+    /// Points `api.url` to the API's port at a host. A URL that has this host keeps its port, which may be a proxy's.
+    pub(super) fn set_api_host(&mut self, host: &str) {
+        let has_host = self.api_host().is_some_and(|present| present.eq_ignore_ascii_case(host));
+        if !has_host && let Some(port) = self.api_port() {
+            self.set(API_URL, Some(api_url(host, port).into()));
+        }
+    }
+
     /// Returns the names of the files that are written beside it.
     pub(super) fn copied_files(&self) -> Vec<&str> {
         self.files.iter().map(|(name, _)| name.as_str()).collect()
@@ -194,6 +215,9 @@ impl NodeFile {
         for key in self.settings().shared_keys().filter(is_withdrawn) {
             self.set(key, None);
         }
+        if inherited.are_own && self.api_url().is_none() {
+            self.set(API_URL, inherited.local.into_iter().find(|it| it.key == API_URL).map(|it| it.value));
+        }
         let has_recipient = self.recipient().is_some_and(|own| recipients.contains(own.as_str()));
         for setting in inherited.settings {
             let is_own = !setting.is_shared() && (setting.key != RECIPIENT || has_recipient);
@@ -218,6 +242,13 @@ impl NodeFile {
 
     /// Applies the options of the command.
     pub(super) fn apply(&mut self, options: NodeOptions) {
+        // A URL with the listener's port follows it. Another port is a proxy's.
+        if let Some((host, port)) = self.api_url().and_then(https_host_and_port)
+            && let Some(new_port) = options.api_port.filter(|new_port| *new_port != port)
+            && self.api_port() == Some(port)
+        {
+            self.set(API_URL, Some(api_url(&host, new_port).into()));
+        }
         for (key, port) in LISTENERS.into_iter().zip([options.api_port, options.grpc_port, options.ops_port]) {
             self.set_port(key, port);
         }
@@ -293,6 +324,10 @@ impl NodeFile {
     fn own_host(&self) -> Option<&str> {
         let own = self.get("peer")?.as_array()?.iter().find(|peer| peer.get("node_id") == self.get("node_id"))?;
         Some(host_and_port(own.get("address")?.as_str()?)?.0)
+    }
+
+    fn api_port(&self) -> Option<u16> {
+        self.address("api.listen").map(|address| address.port())
     }
 
     fn address(&self, key: &str) -> Option<SocketAddr> {
@@ -419,6 +454,23 @@ mod tests {
         let once = new.clone();
         new.apply(options);
         assert_eq!(new, once);
+    }
+
+    #[test]
+    fn the_url_of_the_api_follows_its_port_unless_a_proxy_has_another() {
+        for (url, expected) in
+            [("https://[::1]:8710", "https://[::1]:9"), ("https://a", "https://a"), ("http://a:8710", "http://a:8710")]
+        {
+            let mut new = file(&format!("[api]\nlisten = '0.0.0.0:8710'\nurl = '{url}'\n"));
+            new.apply(NodeOptions { api_port: Some(9), ..NodeOptions::default() });
+            assert_eq!(new.api_url(), Some(expected));
+        }
+
+        let mut proxied = file("[api]\nlisten = '0.0.0.0:8710'\nurl = 'https://a'\n");
+        proxied.set_api_host("A");
+        assert_eq!(proxied.api_url(), Some("https://a"));
+        proxied.set_api_host("b");
+        assert_eq!(proxied.api_url(), Some("https://b:8710"));
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! The node that is to serve a Region: a directory to copy to its machine, or a process of a development cluster.
 
-use super::directory::{Directory, base_of, peer};
+use super::directory::{Directory, authority, base_of, peer};
+use super::names;
 use super::node_file::{NodeFile, NodeOptions};
+use crate::cli::certificates::names::{hosts_in, hosts_of};
 use crate::cli::cluster::{ClusterArgs, none_running};
+use crate::cli::node_directory::api_names::ApiNameArgs;
 use crate::cli::node_directory::{DEFAULTS, NodeSettings, ROOT_KEY, host_name, region_name};
 use crate::exit::Failure;
 use crate::output;
@@ -26,9 +29,20 @@ pub(super) struct PlacementArgs {
     out: Option<PathBuf>,
     #[command(flatten)]
     options: NodeOptions,
+    #[command(flatten)]
+    api_names: ApiNameArgs,
     /// End before the node has joined. Repeat the command to wait for it.
     #[arg(long)]
     pub(super) no_wait: bool,
+}
+
+/// What a repeated command may do to the directory of its node.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Repeat {
+    /// The node's machine may be lost, so its directory must be complete.
+    pub(super) needs_directory: bool,
+    /// The operator wants a new root key if the Region's is not here.
+    pub(super) new_root_key: bool,
 }
 
 /// A Region, and the host of its node on real machines.
@@ -151,6 +165,17 @@ fn unexpected(reply: ChaosReply) -> anyhow::Error {
 }
 
 impl PlacementArgs {
+    /// Checks that `--api-name` names no other Region.
+    ///
+    /// # Errors
+    /// A usage error.
+    pub(super) fn check_names(&self, region: &RegionName) -> Result<(), Failure> {
+        match self.api_names.regions().find(|named| *named != region) {
+            Some(other) => Err(Failure::usage(format!("--api-name names {other}, but the command is for {region}"))),
+            None => Ok(()),
+        }
+    }
+
     /// Returns what the command asks for. A development cluster chooses ports and files itself.
     pub(super) fn asked<'a>(&self, site: Site<'_>, (_, host): &'a Place) -> Asked<'a> {
         let is_development = matches!(site, Site::Development(_));
@@ -183,11 +208,17 @@ impl PlacementArgs {
         members: &MemberList,
         node: Peer,
     ) -> anyhow::Result<Directory> {
-        Directory::prepare((file, self.path(file, &node.region)), client, members, node, self.options).await
+        Directory::prepare(
+            (file, self.path(file, &node.region)),
+            client,
+            members,
+            node,
+            (self.options, &self.api_names),
+        )
+        .await
     }
 
     /// Completes what an earlier run of the command has left undone for `member`, and applies other options.
-    /// `needs_directory` says that the node's machine may be lost, so that its directory must be complete.
     ///
     /// # Errors
     /// Fails when a file cannot be read or written.
@@ -196,7 +227,7 @@ impl PlacementArgs {
         (site, place): (Site<'_>, &Place),
         client: &Client,
         (members, member): (&MemberList, &Member),
-        needs_directory: bool,
+        Repeat { needs_directory, new_root_key }: Repeat,
     ) -> anyhow::Result<()> {
         let (region, host) = place;
         let Site::Machines(file) = site else {
@@ -207,19 +238,26 @@ impl PlacementArgs {
         let found = NodeFile::read(&path)?;
         let is_asked_for = host.is_some() || self.has_options() || found.is_some();
         let is_complete = |found: &NodeFile| {
-            let lacks_root_key = needs_directory && found.names_root_key_file() && !path.join(ROOT_KEY).exists();
-            found.is_for(member.node_id) && !lacks_root_key
+            let has_root_key = !found.names_root_key_file() || path.join(ROOT_KEY).exists();
+            let has_secrets = has_root_key && path.join("node-key.pem").exists();
+            found.is_for(member.node_id) && (has_secrets || !needs_directory)
         };
         if let Some(before) = found.filter(is_complete) {
             let mut after = before.clone();
             // The members have the node's gRPC port already, and a proxy may forward it to another one.
             after.apply(self.options.without_grpc_port());
-            if after != before {
+            names::set_url(&mut after, &self.api_names, region, members, base_of(file));
+            if self.add_names(file, client, region, &member.address)? || after != before {
                 after.write(None)?;
                 output::note(format_args!("{} has changed. Copy it again, and restart the node.", path.display()));
             }
         } else if needs_directory || is_asked_for && !member.reachable && !member.voter {
             let directory = self.directory(file, client, members, peer(member, client)?).await?;
+            directory.check_root_key(new_root_key || !member.registered)?;
+            // The directory of a node that has voted may have its own certificate.
+            if !member.voter {
+                directory.former_certificates().try_to_revoke(client).await;
+            }
             directory.write()?;
             if directory.has_new_root_key() && member.registered {
                 explain_new_root_key(region);
@@ -239,8 +277,24 @@ impl PlacementArgs {
         Ok(())
     }
 
+    /// Gives a complete directory a new certificate if its own lacks a name of `--api-name`. Returns whether it did.
+    fn add_names(&self, file: &Path, client: &Client, region: &RegionName, address: &str) -> anyhow::Result<bool> {
+        let path = self.path(file, region);
+        let present = hosts_in(&path.join("node.pem"));
+        let given = self.api_names.of(region);
+        if given.iter().all(|name| present.contains(name)) {
+            return Ok(false);
+        }
+
+        let names = [hosts_of(&path, address)?, given].concat();
+        authority(client.cluster_id(), base_of(file))?.issue_region(region, &names)?.replace(&path, "node")?;
+        Ok(true)
+    }
+
     fn has_options(&self) -> bool {
-        self.out.is_some() || self.options.without_grpc_port() != NodeOptions::default()
+        self.out.is_some()
+            || !self.api_names.api_names.is_empty()
+            || self.options.without_grpc_port() != NodeOptions::default()
     }
 
     fn path(&self, file: &Path, region: &RegionName) -> PathBuf {

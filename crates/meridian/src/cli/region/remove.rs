@@ -1,6 +1,8 @@
 //! `meridian region remove`: moves primaries away, ends the Region's replicas, and takes its node out of the cluster.
 
+use super::directory::base_of;
 use super::placement::Site;
+use crate::cli::certificates::former::{FormerCertificates, warn_of_unknown};
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::confirm::confirm;
 use crate::cli::node_directory::region_name;
@@ -15,6 +17,7 @@ use kms_types::RegionName;
 /// Shows a plan first: which primaries move and where to, which keys lose a replica, and which would be lost. Keys that no
 /// other Region has a usable copy of prevent the removal unless --lose-keys is given, which accepts the loss in the plan and
 /// no other. Works for a Region that does not answer, as long as a majority does. Repeating the command continues where it was interrupted.
+/// At the end it revokes the node's certificate.
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
     /// Region.
@@ -33,7 +36,8 @@ pub(super) struct RemoveArgs {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
-    /// End when the removal has begun. The leader of the control log completes it.
+    /// End when the removal has begun. The leader of the control log completes it. Repeat the command to revoke the
+    /// node's certificate.
     #[arg(long)]
     no_wait: bool,
 }
@@ -67,12 +71,23 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
         }
     };
     let Some(removal) = removal.filter(|_| !args.no_wait) else {
-        output::note(format_args!("The removal of {region} has begun. Repeat the command to wait for its end."));
+        output::note(format_args!(
+            "The removal of {region} has begun. Repeat the command to wait for its end, and to revoke its certificate."
+        ));
         return Ok(());
     };
     let removed = removal.wait(&client, site.supervision()).await?;
     site.forget(region).await?;
-    report(&removed, format)
+    report(&removed, format)?;
+
+    if let Site::Machines(file) = site {
+        let directory = base_of(file).join(region.as_str());
+        let certificates = FormerCertificates::with_directories(region, client.cluster_id(), [directory.as_path()]);
+        if !certificates.revoke(&client).await? {
+            warn_of_unknown(region);
+        }
+    }
+    Ok(())
 }
 
 fn report(removed: &Removed, format: Format) -> anyhow::Result<()> {

@@ -1,9 +1,11 @@
 //! `meridian region replace`: a new node with an empty disk for a Region.
 
 use super::directory::{Directory, peer};
-use super::placement::{Place, PlacementArgs, Site, explain_new_root_key, place};
+use super::placement::{Place, PlacementArgs, Repeat, Site, explain_new_root_key, place};
+use crate::cli::certificates::former::{FormerCertificates, warn_of_unknown};
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::confirm::confirm;
+use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_client::Client;
@@ -15,8 +17,9 @@ use kms_node::config::Peer;
 /// Give a Region a new node with an empty disk and a new certificate.
 ///
 /// The Region keeps its settings and its multi-Region keys: the others fill the new node. Single-Region keys, aliases,
-/// grants and imported key material are in backups only; the plan names the keys that are lost. The former node stops
-/// when it learns that it was replaced. Repeating the command only waits for the new node. To replace that one too, name
+/// grants and imported key material are in backups only; the plan names the keys that are lost. The former node's
+/// certificate is revoked, and that node stops when it learns that it was replaced. The new certificate keeps the API's
+/// names. Repeating the command only waits for the new node. To replace that one too, name
 /// it with --node, or name another host.
 #[derive(Debug, Args)]
 pub(super) struct ReplaceArgs {
@@ -26,6 +29,9 @@ pub(super) struct ReplaceArgs {
     /// Replace the node with this number, as in `region list`, and no other.
     #[arg(long, value_name = "NUMBER")]
     node: Option<u64>,
+    /// Give the Region a new root key, because its own is lost or stolen. Its root.key must not be in its directory.
+    #[arg(long)]
+    new_root_key: bool,
     /// Show the plan and change nothing.
     #[arg(long)]
     plan: bool,
@@ -39,10 +45,12 @@ pub(super) struct ReplaceArgs {
 pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format) -> anyhow::Result<()> {
     let (site, region) = (Site::of(cluster), &args.place.0);
     site.check_host(&args.place)?;
+    args.placement.check_names(region)?;
     let client = cluster.connect()?;
     let members = members::confirmed(&client, region).await?;
     let present = members.serving(region)?;
     let asked = Asked { node_id: args.node, ..args.placement.asked(site, &args.place) };
+    let mut former_certificates = FormerCertificates::on_record(Some(region));
     let node_id = if let Some(repetition) = replace::repetition(&members, region, asked)? {
         let node_id = repetition.node_id;
         output::note(format_args!(
@@ -53,14 +61,21 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
         if args.plan {
             return if format == Format::Json { output::sorted_json(&repetition) } else { Ok(()) };
         }
-        let may_be_lost = present.voter && !present.reachable;
-        args.placement.repeat((site, &args.place), &client, (&members, present), may_be_lost).await?;
+        let repeat = Repeat { needs_directory: present.voter && !present.reachable, new_root_key: args.new_root_key };
+        args.placement.repeat((site, &args.place), &client, (&members, present), repeat).await?;
+        if args.placement.no_wait && matches!(site, Site::Machines(_)) {
+            former_certificates.try_to_revoke(&client).await;
+        }
         node_id
     } else {
         let (node, directory) = prepare(site, &client, &members, &args).await?;
         let plan = replace::plan(&client, &members, node).await?;
         if args.plan {
             return print(&plan, format);
+        }
+        if let Some(directory) = &directory {
+            check_root_key(directory, present.registered, &args)?;
+            former_certificates.clone_from(directory.former_certificates());
         }
         output::note(text(&plan));
         confirm(&plan.question(), args.yes)?;
@@ -72,16 +87,37 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
         }
         plan.node.node_id
     };
-    if node_id == present.node_id
-        && let Some(replacement) = replace::completed(present)
-    {
-        return report(&replacement, format);
-    }
+
+    let completed = if node_id == present.node_id { replace::completed(present) } else { None };
     if args.placement.no_wait {
+        if let Some(replacement) = completed {
+            return report(&replacement, format);
+        }
         output::note(format_args!("{region} continues when its new node runs. Repeat the command to wait for it."));
         return Ok(());
     }
-    report(&replace::wait(&cluster.connect()?, region, node_id, site.supervision()).await?, format)
+    let client = cluster.connect()?;
+    let replacement = match completed {
+        Some(replacement) => replacement,
+        None => replace::wait(&client, region, node_id, site.supervision()).await?,
+    };
+    if matches!(site, Site::Machines(_)) {
+        // The cluster may have needed the former node's vote until now.
+        former_certificates.revoke(&client).await?;
+    }
+    report(&replacement, format)
+}
+
+/// Checks that the root key in the directory is what the operator has asked for. A Region that never ran has nothing that its
+/// root key opens.
+fn check_root_key(directory: &Directory, has_run: bool, args: &ReplaceArgs) -> Result<(), Failure> {
+    if args.new_root_key && !directory.has_new_root_key() {
+        return Err(Failure::usage(format!(
+            "--new-root-key: {} would keep its root key; move its root.key out of its directory, or name a new key in its node.toml",
+            args.place.0
+        )));
+    }
+    directory.check_root_key(args.new_root_key || !has_run)
 }
 
 /// Returns the new node, and on real machines its directory, which is not written yet.
@@ -113,11 +149,16 @@ async fn prepare(
     ))
 }
 
-/// Changes the members, and then writes the directory.
+/// Changes the members, revokes the former certificate, and then writes the directory.
 async fn carry_out(client: &Client, plan: &Plan, directory: Option<&Directory>) -> anyhow::Result<()> {
     directory.map_or(Ok(()), Directory::create)?;
     replace::apply(client, plan).await?;
-    directory.map_or(Ok(()), Directory::write)?;
+    if let Some(directory) = directory {
+        if !directory.former_certificates().try_to_revoke(client).await {
+            warn_of_unknown(&plan.node.region);
+        }
+        directory.write()?;
+    }
     if plan.node.new_root_key {
         explain_new_root_key(&plan.node.region);
     }

@@ -19,6 +19,8 @@ use zeroize::Zeroizing;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RootKey {
     Same,
+    /// Its file is not here, so a new one would be made.
+    Missing,
     /// It is another one, for this reason.
     New(String),
     /// They cannot be compared, for this reason.
@@ -42,7 +44,7 @@ impl RootKey {
         let own = match local {
             _ if !file.names_root_key_file() => None,
             Some(local) => Some((local, root_key_file_fingerprint(local, cluster_id, region)?)),
-            None => return Ok(Self::New(format!("the former {ROOT_KEY} is not here"))),
+            None => return Ok(Self::Missing),
         };
         let Some(provider) = provider else { return Ok(Self::Unknown("the Region has not reported its root key")) };
         Ok(match own {
@@ -71,6 +73,7 @@ impl RootKey {
     pub(super) fn describe(&self) -> String {
         match self {
             Self::Same => "as before".to_owned(),
+            Self::Missing => format!("new; the former {ROOT_KEY} is not here"),
             Self::New(reason) => format!("new; {reason}"),
             Self::Unknown(reason) => format!("not compared: {reason}. The plan assumes the present one"),
         }

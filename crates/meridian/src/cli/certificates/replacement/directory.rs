@@ -4,8 +4,9 @@
 //! as the step needs them. So a repeated run completes an interrupted one, and replaces no certificate that is in use.
 
 use super::Step;
-use super::survey::Survey;
-use crate::cli::certificates::{hosts_of, names_in, renew_operator};
+use super::survey::{Member, Survey};
+use crate::cli::certificates::names::{hosts_of, names_in};
+use crate::cli::certificates::renew_operator;
 use crate::exit::Failure;
 use anyhow::Context as _;
 use kms_client::Cluster;
@@ -134,7 +135,7 @@ impl Directory {
         for member in &survey.members {
             let place = self.path.join(member.region.as_str());
             files::create_private_directory(&place).with_context(|| format!("cannot create {}", place.display()))?;
-            if step >= Step::Regions {
+            if step >= Step::Regions && !self.is_installed(&place, member)? {
                 let mut hosts = hosts_of(&place, &member.address)?;
                 // The node may have got its certificate from elsewhere, with more names.
                 hosts.extend(member.report.iter().flat_map(|report| names_in(&report.chain)));
@@ -143,6 +144,14 @@ impl Directory {
             write(&place.join(CA_CERTIFICATE), &trusted)?;
         }
         Ok(())
+    }
+
+    /// Returns whether a node uses the certificate in its directory, and that is from the new authority. Its key may be offline
+    /// by now.
+    fn is_installed(&self, place: &Path, member: &Member) -> anyhow::Result<bool> {
+        let Ok(written) = kms_tls::certificates(&place.join("node.pem")) else { return Ok(false) };
+        let is_in_use = member.report.as_ref().is_ok_and(|report| report.chain.first() == written.first());
+        Ok(is_in_use && chain::issuer(&written, &self.new_authority()?.der).is_some())
     }
 
     /// Returns the principals that have a certificate here, unless it is revoked.

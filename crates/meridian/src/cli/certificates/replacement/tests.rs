@@ -76,6 +76,7 @@ fn a_repeated_step_completes_its_files_and_changes_nothing_else() {
     assert_eq!(written.read("ca/former-ca-key.pem"), former_key);
     // The last step needs no key.
     std::fs::remove_file(written.path("ca/ca-key.pem")).unwrap();
+    std::fs::remove_file(written.path("us-east-1/node-key.pem")).unwrap();
     written.write(Step::DropFormer).unwrap();
     assert_eq!(written.read("us-east-1/ca.pem"), written.read("ca/next/ca.pem"));
     written.1.finish().unwrap();

@@ -1,0 +1,85 @@
+//! The end of a former node's certificates, for the commands that change the members.
+
+use crate::output;
+use anyhow::Context as _;
+use kms_client::Client;
+use kms_client::members::{Revocation, revoke_former};
+use kms_tls::{PeerIdentity, Presented};
+use kms_types::{ClusterId, RegionName, SerialNumber};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The certificates of a Region's former nodes: those on record in the cluster, and those in the operator's directories. A
+/// node that never ran has none on record.
+#[derive(Clone, Debug)]
+pub(in crate::cli) struct FormerCertificates {
+    /// `None` for all Regions.
+    region: Option<RegionName>,
+    in_directories: BTreeSet<SerialNumber>,
+}
+
+impl FormerCertificates {
+    /// Selects those on record, for one Region or all.
+    pub(in crate::cli) fn on_record(region: Option<&RegionName>) -> Self {
+        Self { region: region.cloned(), in_directories: BTreeSet::new() }
+    }
+
+    /// Also selects the Region's `node.pem` in these directories. It ignores the certificate of any other holder.
+    pub(in crate::cli) fn with_directories<'a>(
+        region: &RegionName,
+        cluster_id: &ClusterId,
+        directories: impl IntoIterator<Item = &'a Path>,
+    ) -> Self {
+        let serial = |directory: &Path| {
+            let chain = kms_tls::certificates(&directory.join("node.pem")).ok()?;
+            let Presented { identity, serial } = Presented::from_chain(Some(&chain), cluster_id).ok()?;
+            (identity == PeerIdentity::Region(region.clone())).then_some(serial)
+        };
+        Self { region: Some(region.clone()), in_directories: directories.into_iter().filter_map(serial).collect() }
+    }
+
+    /// Revokes them, or prints when and how the operator can. Returns whether any is known.
+    ///
+    /// # Errors
+    /// Fails when no majority answers, or the cluster refuses a revocation.
+    pub(in crate::cli) async fn revoke(&self, client: &Client) -> anyhow::Result<bool> {
+        let revocation = revoke_former(client, self.region.as_ref(), &self.in_directories).await;
+        match revocation.context("a former node's certificate may still be valid")? {
+            Revocation::Unknown => return Ok(false),
+            Revocation::Done(serials) => {
+                for serial in serials {
+                    output::note(format_args!("The certificate {serial} of a former node is revoked."));
+                }
+            }
+            Revocation::AwaitsVote(serials) => warn(&serials, "When that node's vote no longer counts"),
+            Revocation::AwaitsUpgrade(serials) => warn(&serials, "When the cluster's upgrade is finished"),
+        }
+        Ok(true)
+    }
+
+    /// Calls [`Self::revoke`] in a command that must continue after a failure, and prints that failure. Returns `false` if
+    /// the cluster has answered, and no certificate is known.
+    pub(in crate::cli) async fn try_to_revoke(&self, client: &Client) -> bool {
+        self.revoke(client).await.unwrap_or_else(|error| {
+            output::note(format_args!("meridian: warning: {error:#}"));
+            warn(&self.in_directories, "When the cluster accepts changes again");
+            true
+        })
+    }
+}
+
+/// Warns that a former node has a certificate which the command cannot name.
+pub(in crate::cli) fn warn_of_unknown(region: &RegionName) {
+    output::note(format_args!(
+        "meridian: warning: the certificate of the former node of {region} is not known here, and stays valid. Revoke its \
+         node.pem from offline storage with `meridian certificates revoke FILE`"
+    ));
+}
+
+fn warn(serials: &BTreeSet<SerialNumber>, when: &str) {
+    for serial in serials {
+        output::note(format_args!(
+            "meridian: warning: a former node's certificate is still valid. {when}, run: meridian certificates revoke {serial}"
+        ));
+    }
+}
