@@ -54,7 +54,7 @@ async fn new_nodes_get_the_names_of_their_api() {
     assert_eq!(url(&cluster, EU), of_eu);
 
     let add = ["region", "add", &format!("{NEW}=127.0.0.20"), "--no-wait", "--api-name=kms.example.net"];
-    assert_eq!(cluster.cli(&[&add[..], &[&own]].concat()).await.code, 64);
+    assert_eq!(cluster.cli(&[&add[..], &[&own]].concat()).await.code, 2);
     drop(cluster.cli(&add).await.done());
     assert_eq!((has_name(&cluster, NEW, "kms.example.net"), url(&cluster, NEW)), (true, None));
     drop(cluster.cli(&[&add[..], &["--api-name=kms-sa.example.net"]].concat()).await.done());

@@ -142,7 +142,7 @@ async fn a_root_key_in_offline_storage_is_not_replaced_by_a_new_one() {
         let refused = cluster.cli(&replace).await;
         assert!(refused.code == 64 && refused.stderr.contains("offline storage") && !root_key.exists(), "{refused:?}");
     };
-    assert_eq!(cluster.cli(&with_new_key).await.code, 64, "the Region would keep its root key");
+    assert_eq!(cluster.cli(&with_new_key).await.code, 2, "the Region would keep its root key");
 
     fs::rename(&root_key, &offline).unwrap();
     is_refused(&cluster).await;

@@ -16,7 +16,7 @@ use kms_client::operators;
 use kms_tls::pki::{self, Authority, Issued, PkiError, principal_uri};
 use kms_tls::{PeerIdentity, Presented};
 use kms_types::{OperatorName, SerialNumber};
-use names::hosts_of;
+use names::{hosts_in, hosts_of};
 use std::path::{Path, PathBuf};
 
 /// Issue certificates with the key of a cluster's authority, and revoke them.
@@ -144,6 +144,13 @@ fn issue(
         let of_node = directory.join(region.as_str());
         anyhow::ensure!(of_node.is_dir(), "the directory {} is missing", of_node.display());
         let hosts = hosts_of(&of_node, address)?;
+        if hosts_in(&of_node.join("node.pem")).is_empty() {
+            output::note(format_args!(
+                "meridian: warning: {} has no readable node.pem, so the new one is only for {}",
+                of_node.display(),
+                hosts.join(", ")
+            ));
+        }
         issued.push((authority.issue_region(region, &hosts)?, of_node, "node"));
     }
     if regions.is_empty() {

@@ -1,6 +1,5 @@
 //! Renewal and `node --check` with the cluster's own authority and with a company's.
 
-use super::names::hosts_in;
 use super::*;
 use kms_node::config::NodeConfig;
 use kms_types::with_causes;

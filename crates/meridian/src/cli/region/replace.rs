@@ -70,11 +70,16 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
     } else {
         let (node, directory) = prepare(site, &client, &members, &args).await?;
         let plan = replace::plan(&client, &members, node).await?;
+        let root_key =
+            directory.as_ref().map_or(Ok(()), |directory| check_root_key(directory, present.registered, &args));
         if args.plan {
+            if let Err(obstacle) = root_key {
+                output::note(format_args!("meridian: warning: {obstacle}"));
+            }
             return print(&plan, format);
         }
+        root_key?;
         if let Some(directory) = &directory {
-            check_root_key(directory, present.registered, &args)?;
             former_certificates.clone_from(directory.former_certificates());
         }
         output::note(text(&plan));
