@@ -145,9 +145,11 @@ async fn a_root_key_in_offline_storage_is_not_replaced_by_a_new_one() {
     assert_eq!(cluster.cli(&with_new_key).await.code, 2, "the Region would keep its root key");
 
     fs::rename(&root_key, &offline).unwrap();
+    let with_secrets_online = cluster.cli(&["region", "replace", EU, "--plan"]).await.done();
+    assert!(with_secrets_online.stderr.contains("gets a new root key"), "{with_secrets_online:?}");
+    fs::remove_file(file(&cluster, EU, "node-key.pem")).unwrap();
     is_refused(&cluster).await;
     fs::rename(&offline, &root_key).unwrap();
-    fs::remove_file(file(&cluster, EU, "node-key.pem")).unwrap();
     fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
     drop(cluster.cli(&replace).await.done());
     cluster.start_again(EU).await;
@@ -156,6 +158,7 @@ async fn a_root_key_in_offline_storage_is_not_replaced_by_a_new_one() {
 
     // A repetition writes the directory again, because the silent node's machine may be lost.
     fs::rename(&root_key, &offline).unwrap();
+    fs::remove_file(file(&cluster, EU, "node-key.pem")).unwrap();
     cluster.kill(EU);
     for region in [US, AP] {
         eventually("the others have noticed the silence", || async {

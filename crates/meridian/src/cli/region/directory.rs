@@ -44,6 +44,8 @@ pub(super) struct Directory {
     /// The file of the node's root key, if the operator's machine has it.
     root_key: Option<PathBuf>,
     compared_root_key: RootKey,
+    /// Whether the operator has left the secrets on this machine, so that a missing root key is not in offline storage.
+    are_secrets_online: bool,
 }
 
 /// Returns the directory of the cluster file.
@@ -82,6 +84,9 @@ impl Directory {
         let known = kms_client::members::fingerprints(client, members).await?;
         let of_others = cluster.endpoints.iter().map(|(region, _)| base.join(region.as_str()));
         let is_former = |place: &&Path| !matches!(NodeFile::read(place), Ok(Some(file)) if file.is_for(node.node_id));
+        // "Take the secrets offline" removes both kinds of files. A later command or runbook brings back only one.
+        let are_secrets_online = places.iter().any(|place| place.join("node-key.pem").exists())
+            && of_others.clone().any(|place| place.join(ROOT_KEY).exists());
         let of_former = places.iter().map(PathBuf::as_path).filter(is_former);
         let mut directory = Self {
             former_certificates: FormerCertificates::with_directories(&node.region, &cluster.cluster_id, of_former),
@@ -101,6 +106,7 @@ impl Directory {
             node_file: NodeFile::parse("", &path)?,
             root_key: places.iter().map(|place| place.join(ROOT_KEY)).find(|file| file.exists()),
             compared_root_key: RootKey::Same,
+            are_secrets_online,
             path,
             node,
         };
@@ -142,15 +148,24 @@ impl Directory {
         matches!(self.compared_root_key, RootKey::Missing | RootKey::New(_))
     }
 
-    /// Checks that the Region gets a new root key only if the operator wants one.
+    /// Checks that the Region gets a new root key only if the operator wants one. Where the secrets are online, removing the
+    /// file says so too, and scripts rely on that.
     ///
     /// # Errors
-    /// Fails when its file is not here, as after the installation, unless `wants_new` is set.
+    /// Fails when its file may be in offline storage, unless `wants_new` is set.
     pub(super) fn check_root_key(&self, wants_new: bool) -> Result<(), Failure> {
         if wants_new || self.compared_root_key != RootKey::Missing {
             return Ok(());
         }
         let region = &self.node.region;
+        if self.are_secrets_online {
+            output::note(format_args!(
+                "meridian: warning: {} is missing, so {region} gets a new root key. If you have that file in offline storage, \
+                 stop and copy it back.",
+                self.path.join(ROOT_KEY).display()
+            ));
+            return Ok(());
+        }
         Err(Failure::configuration(format!(
             "{} is missing; copy it there from offline storage. If the root key of {region} is lost or stolen, use `region \
              replace` with --new-root-key. Nothing was changed",
