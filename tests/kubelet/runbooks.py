@@ -209,8 +209,6 @@ def a_replaced_region_keeps_its_names_and_its_keys() -> None:
     follow(RUNBOOKS, "meridian region replace", US)
     holds(node_id() != former, "the node is a new one")
     check_single_region_key()
-
-    bring_back("backup-keys/identity.key")
     take_secrets_offline()
 
 
@@ -224,18 +222,31 @@ def give_applications_the_authority() -> None:
         eventually(f"{pod} has ca.pem", lambda compare=compare: node.succeeds(compare), PATIENCE_SECONDS)
 
 
+def install_everywhere(row: str) -> None:
+    for region in REGIONS:
+        step(row, region)
+
+
+def continue_with_authority() -> None:
+    follow("security.md", "replace-authority prod --wait")
+
+
 @runbook
 def the_sidecars_follow_a_new_authority() -> None:
     former = (HOME / "prod/ca/ca.pem").read_text()
     follow("security.md", "replace-authority prod --begin")
-    for number in (1, 2, 3, 4):
-        if number == 2:
-            give_applications_the_authority()
-            follow(RUNBOOKS, "operator create audit-mirror", US)
-        else:
-            for region in REGIONS:
-                step("install certificates", region)
-        follow("security.md", "replace-authority prod --wait")
+    install_everywhere("install `ca.pem`")
+    continue_with_authority()
+
+    give_applications_the_authority()
+    follow(RUNBOOKS, "operator create audit-mirror", US)
+    continue_with_authority()
+
+    install_everywhere("certificate and key")
+    continue_with_authority()
+
+    install_everywhere("install `ca.pem`")
+    continue_with_authority()
 
     give_applications_the_authority()
     holds(former not in (HOME / "prod/ca/ca.pem").read_text(), "the former authority is no longer trusted")
