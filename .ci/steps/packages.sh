@@ -20,7 +20,7 @@ step_artefacts() {
   MERIDIAN_RELEASE=${MERIDIAN_RELEASE:?must name the directory of the files} python -m packages.release
 }
 
-# Installs the chart on a Kubernetes with a real kubelet, and follows its runbooks. Takes 12 min after
+# Installs the chart on a Kubernetes with a real kubelet, and follows its runbooks. Takes 13 min after
 # the builds of the image and of 0.5. Run it after a change of the chart, the agent, or a runbook.
 # Needs root, Docker, micromamba and Debian 12. It is tested with cgroup v1 only.
 step_kubernetes() {
