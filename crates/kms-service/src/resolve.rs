@@ -103,11 +103,13 @@ impl Service {
         if let Some(target) = self.published().alias_target(account, name.clone()) {
             return Ok((account, target));
         }
+        // The alias may still return, and no policy can be judged without its key. A denial would keep the caller from failing over.
+        self.published().check_complete()?;
+
         // Returns the same denial as for an existing key. A caller without permission for the action cannot find out
         // which names exist, and no caller can for another account.
         let unknown = self.key_arn(account, KeyId::single_region([0; 16]));
         access.authorise(Resource::Absent(&unknown))?;
-        self.published().check_complete()?;
         Err(KmsError::AliasNotFound(self.alias_arn(account, name)))
     }
 

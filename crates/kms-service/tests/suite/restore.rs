@@ -3,7 +3,7 @@
 mod key_sets;
 mod vouchers;
 
-use super::support::{ACCOUNT, Cluster, admin, region};
+use super::support::{ACCOUNT, Cluster, admin, region, unprivileged};
 use kms_core::control::identity::{IdentityBody, PrincipalChange};
 use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
@@ -12,6 +12,7 @@ use kms_crypto::{KeyMaterial, SealInfo, seal};
 use kms_service::operations::create_alias::CreateAliasRequest;
 use kms_service::operations::create_grant::CreateGrantRequest;
 use kms_service::operations::delete_alias::DeleteAliasRequest;
+use kms_service::operations::describe_key::DescribeKeyRequest;
 use kms_service::operations::disable_key::DisableKeyRequest;
 use kms_service::operations::list_aliases::ListAliasesRequest;
 use kms_service::operations::revoke_grant::RevokeGrantRequest;
@@ -332,9 +333,12 @@ async fn a_region_that_awaits_changes_from_its_folder_does_not_say_that_anything
 
     service.published().set_folder(true, true);
     let creation = CreateAliasRequest { alias_name: alias_name.clone(), target_key_id: known.clone() };
+    let by_alias = DescribeKeyRequest { key_id: alias_name.clone(), grant_tokens: Vec::new() };
     let of_aliases = [
         service.create_alias(admin(creation)).await.unwrap_err(),
         service.list_aliases(admin(ListAliasesRequest::default())).await.unwrap_err(),
+        // Its access may come from the lost key's policy or grants.
+        service.describe_key(unprivileged(by_alias)).await.unwrap_err(),
     ];
     for error in errors().await.into_iter().chain(of_aliases) {
         assert!(matches!(error, KmsError::Restoring), "{error}");
