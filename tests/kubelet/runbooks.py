@@ -181,7 +181,8 @@ def a_region_that_lost_both_volumes_is_restored_from_the_bucket() -> None:
     judge.check()
 
     bring_back("backup-keys/identity.key")
-    follow("sizing.md", "fetched/backups")
+    follow("sizing.md", "rclone copy bucket:backups")
+    follow("sizing.md", "meridian restore fetched/backups")
     restore = for_home_region("lost-disk.md", "eu-west-1.folder").splitlines()[-1]
     execute(restore.replace(f"{US}.folder", "fetched/backups"), US)
     shell("rm backup-keys/identity.key")

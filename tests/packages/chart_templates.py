@@ -24,12 +24,6 @@ EVERYTHING = REQUIRED | {
     "serviceMonitor": {"enabled": True},
     "prometheusRule": {"enabled": True},
 }
-# The paths of docs/sizing.md, by the container that copies to them.
-BUCKET_PATHS = {
-    "backups": "/var/backups/meridian",
-    "archive": "/var/archive/meridian",
-    "mirror-archive": "/var/archive/meridian-mirror",
-}
 
 temporary = tempfile.TemporaryDirectory()
 work = Path(temporary.name)
@@ -196,7 +190,7 @@ def archives_get_volumes_and_a_job_beside_each_pod_copies_them_as_the_timer_does
         equal(claims_of(job), claims)
         equal([it["command"] for it in job["containers"]], [["/bin/sh", "-c", script, "copy-to-bucket"]] * len(claims))
         for container in job["containers"]:
-            equal(container["args"], ["/source", f"bucket:{BUCKET_PATHS[container['name']]}"])
+            equal(container["args"], ["/source", f"bucket:{container['name']}"])
             equal([it["mountPath"] for it in container["volumeMounts"] if not it.get("readOnly")], ["/tmp"])
 
 

@@ -1,6 +1,6 @@
 {{- if (.Values.bucket).existingSecret }}
 {{- $node := include "meridian.name" . }}
-{{- /* For each StatefulSet, its claims by the name of the container that copies them. */}}
+{{- /* For each StatefulSet, its claims by the name of their folder in the bucket. */}}
 {{- $owners := dict }}
 {{- if .Values.backups.enabled }}
 {{- $_ := set $owners $node (dict "backups" (printf "backups-%s-0" $node)) }}
@@ -10,8 +10,6 @@
 {{- $_ := set $owners $name (merge $claims (get $owners $name | default dict)) }}
 {{- end }}
 {{- if not $owners }}{{ fail "bucket has nothing to copy: enable backups, or set a retention to archive" }}{{ end }}
-{{- /* The same paths in the bucket as with the timer of the Debian package. */}}
-{{- $paths := dict "backups" "/var/backups/meridian" "archive" "/var/archive/meridian" "mirror-archive" "/var/archive/meridian-mirror" }}
 {{- range $owner, $claims := $owners }}
 {{- $labels := dict "app.kubernetes.io/name" "meridian-bucket" "app.kubernetes.io/instance" $owner }}
 {{- $ownerLabels := dict "app.kubernetes.io/name" (eq $owner $node | ternary "meridian" "meridian-mirror") "app.kubernetes.io/instance" $owner }}
@@ -48,7 +46,7 @@ spec:
                 - |
                   {{- $.Files.Get "files/copy-to-bucket" | trim | nindent 18 }}
                 - copy-to-bucket
-              args: [/source, "bucket:{{ get $paths $folder }}"]
+              args: [/source, "bucket:{{ $folder }}"]
               env:
                 - {name: RCLONE_CONFIG, value: /etc/rclone/rclone.conf}
               terminationMessagePolicy: FallbackToLogsOnError
