@@ -169,10 +169,10 @@ tests:
               description: "After its date, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
               runbook: "docs/compromised-key.md#cancel-a-deletion"
       - {eval_time: 6m, alertname: MeridianKeyDeletionScheduled}
-  - name: a key is unlocked after two minutes
+  - name: a key is unlocked after two minutes, and its node restarts
     interval: 1m
     input_series:
-      - {series: 'meridian_key_unlocked_timestamp_seconds{job="meridian", instance="us"}', values: "0 0 120x62"}
+      - {series: 'meridian_key_unlocked_timestamp_seconds{job="meridian", instance="us"}', values: "0 0 120x5 0x56"}
       - {series: 'meridian_key_unlocked_timestamp_seconds{job="meridian", instance="eu"}', values: "0x64"}
     alert_rule_test:
       - {eval_time: 1m, alertname: MeridianKeyUnlocked}

@@ -145,7 +145,8 @@ groups:
           description: "After its date, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
           runbook: "docs/compromised-key.md#cancel-a-deletion"
       - alert: MeridianKeyUnlocked
-        expr: time() - (meridian_key_unlocked_timestamp_seconds{job="meridian"} > 0) < 3600
+        # A restart sets the gauge to 0, and must not end the alert.
+        expr: time() - (max_over_time(meridian_key_unlocked_timestamp_seconds{job="meridian"}[1h]) > 0) < 3600
         labels: {severity: critical}
         annotations:
           summary: "an operator has unlocked a key in {{ $labels.instance }}"
