@@ -14,7 +14,7 @@ use crate::node::audit;
 use crate::node::handles::Handles;
 use crate::node::key_hierarchy::root_key_change;
 use kms_audit::{Elements, Member};
-use kms_control::{ControlError, MemberPart};
+use kms_control::{ControlError, MemberPart, PeerProbe};
 use kms_core::control::{FormatLevel, HolderStatus, KeySet, MaterialVersion};
 use kms_core::regional::KeyRecord;
 use kms_proto::cluster::v1 as pb;
@@ -76,19 +76,6 @@ impl ClusterService {
         let store_lost_at = state.region(handles.service.region()).and_then(|line| line.recovery.store_lost_at);
         let audit = handles.audit.status();
         let lease = (!handles.is_witness()).then(|| handles.identity.known.identities.lease());
-        let peers = control.peers.iter().map(|peer| pb::PeerStatus {
-            region: peer.region.to_string(),
-            node_id: peer.node_id,
-            voter: peer.voter,
-            reachable: peer.reachable,
-            round_trip_us: peer.round_trip.map_or(0, micros),
-            applied_index: peer.applied.unwrap_or_default(),
-            last_seen_ms: peer.last_seen.map(|seen| millis(now.since(seen))),
-            role: peer.role.map(|role| role.as_str().to_owned()).unwrap_or_default(),
-            joining: peer.joining,
-            keys_behind: peer.missing_material.as_ref().map(|missing| missing.count),
-            clock_ahead_ms: peer.clocks.map(|clocks| clocks.ahead_ms),
-        });
         let (root_key_change, root_key_fault) = root_key_change::status(&handles.hierarchy);
         pb::StatusResponse {
             verdict: Some(verdict(handles)),
@@ -107,7 +94,7 @@ impl ClusterService {
             snapshot_received_bytes: control.receiving.map(|snapshot| snapshot.received),
             snapshot_total_bytes: control.receiving.map(|snapshot| snapshot.total),
             quorum_ack_ms: control.quorum_ack_ms,
-            peers: peers.collect(),
+            peers: control.peers.iter().map(|peer| peer_status(peer, now)).collect(),
             key_count: count(counts.keys),
             multi_region_key_count: count(counts.held),
             single_region_key_count: count(counts.single_region),
@@ -303,6 +290,22 @@ impl Cluster for ClusterService {
         request: Request<pb::UnlockKeyRequest>,
     ) -> Result<Response<pb::UnlockKeyResponse>, Status> {
         unlock::unlock(&self.handles, request).await
+    }
+}
+
+fn peer_status(peer: &PeerProbe, now: Timestamp) -> pb::PeerStatus {
+    pb::PeerStatus {
+        region: peer.region.to_string(),
+        node_id: peer.node_id,
+        voter: peer.voter,
+        reachable: peer.reachable,
+        round_trip_us: peer.round_trip.map_or(0, micros),
+        applied_index: peer.applied.unwrap_or_default(),
+        last_seen_ms: peer.last_seen.map(|seen| millis(now.since(seen))),
+        role: peer.role.map(|role| role.as_str().to_owned()).unwrap_or_default(),
+        joining: peer.joining,
+        keys_behind: peer.missing_material.as_ref().map(|missing| missing.count),
+        clock_ahead_ms: peer.clocks.map(|clocks| clocks.ahead_ms),
     }
 }
 
