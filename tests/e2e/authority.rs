@@ -47,6 +47,8 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     assert_eq!(replace(&cluster, "--lock-out").await.code, 2, "only a person knows what applications trust");
     applications.update_bundle(&cluster).await;
     advance(&cluster, "--lock-out --yes", "Step 3 of 4").await;
+    let next = cluster.directory().join("ca/next");
+    let offline_copy = ["ca.pem", "step"].map(|name| (next.join(name), std::fs::read(next.join(name)).unwrap()));
 
     for region in [US, EU] {
         deliver(&cluster, &[region]);
@@ -75,6 +77,14 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     is_refused(&cluster, "viewer", "operator list --timeout 3s", "Region ");
     does(&cluster, "renewed", "operator list");
     is_refused(&cluster, ".", "operator create retired --rights read --out again", "is revoked");
+
+    // A directory from offline storage must not continue the replacement that has ended.
+    std::fs::create_dir(&next).unwrap();
+    for (file, contents) in &offline_copy {
+        std::fs::write(file, contents).unwrap();
+    }
+    advance(&cluster, "--begin --lock-out", "Step 1 of 4").await;
+    assert_ne!(std::fs::read(next.join("ca.pem")).unwrap(), offline_copy[0].1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -25,6 +25,7 @@ use survey::Survey;
 const SURVEY_PAUSE: Duration = Duration::from_millis(200);
 /// Most obstacles that are printed.
 const OBSTACLES_SHOWN: usize = 20;
+const NONE_IN_PROGRESS: &str = "No replacement of the authority is in progress; --begin begins one.";
 
 /// Replace the cluster's authority and all certificates, one step with each run.
 #[derive(Debug, Args)]
@@ -108,13 +109,13 @@ impl Step {
 
 pub(super) fn run(args: &ReplacementArgs) -> anyhow::Result<()> {
     let (directory, dir) = (Directory::open(&args.directory)?, args.directory.display());
-    let present = directory.step()?;
+    let mut present = directory.step()?;
     match present {
         // An interrupted run may have left the operator's own certificate incomplete.
         Some(step) => directory.write_own(step)?,
         None if args.begin => {}
         None => {
-            output::line("No replacement of the authority is in progress; --begin begins one.");
+            output::line(NONE_IN_PROGRESS);
             return Ok(());
         }
     }
@@ -122,6 +123,19 @@ pub(super) fn run(args: &ReplacementArgs) -> anyhow::Result<()> {
     let client = runtime.block_on(client.with_present_members());
     let take_survey = || runtime.block_on(Survey::take(&client, &args.without));
     let mut survey = take_survey()?;
+
+    // The Regions can be past the directory's step only if it is a copy from during a replacement that has ended since.
+    // Continuing that one would report a new authority, and keep the present key.
+    let is_past = |new: &[_]| survey.waiting_regions(Step::DropFormer, new).is_empty();
+    if present.is_some_and(|step| step < Step::DropFormer) && is_past(&directory.new_authority()?.der) {
+        directory.write_own(Step::DropFormer)?;
+        directory.finish()?;
+        present = None;
+        if !args.begin {
+            output::line(NONE_IN_PROGRESS);
+            return Ok(());
+        }
+    }
     let Some(step) = present else {
         directory.begin(&survey)?;
         return enter(&directory, Step::TrustBoth, &survey, args);
@@ -157,6 +171,12 @@ pub(super) fn run(args: &ReplacementArgs) -> anyhow::Result<()> {
          - Move {dir}/ca/ca-key.pem and {dir}/REGION/node-key.pem offline.\n  \
          - Destroy the former key: {dir}/ca/former-ca-key.pem, and its copies."
     ));
+    if args.begin {
+        output::note(
+            "meridian: warning: --begin began nothing, because this run ended an earlier replacement. If the key in \
+             ca/ca-key.pem is the one that you want to replace, repeat the command.",
+        );
+    }
     warn_of_absent_regions(args);
     Ok(())
 }
