@@ -2,6 +2,7 @@
 
 use super::who_can::{self, Access};
 use crate::{Client, ClientError, Result, serialise};
+use kms_core::control::FormatLevel;
 use kms_proto::cluster::v1::{
     KeyProperties, ListKeyAccessRequest, ListKeyPropertiesRequest, ProposedKey, UnlockKeyRequest,
 };
@@ -37,6 +38,13 @@ pub struct Plan {
 /// # Errors
 /// Fails when the Region does not answer, or does not hold the key.
 pub async fn plan(client: &Client, region: &RegionName, key: &str) -> Result<Plan> {
+    // An earlier version would evaluate the present policy twice, and the plan would show no gains.
+    if client.status_of(region).await?.readable_format_level < Some(FormatLevel::STABLE.0) {
+        return Err(ClientError::failed(format!(
+            "{region} runs a version that cannot unlock keys; upgrade its node first"
+        )));
+    }
+
     let described = super::describe_in(client, region, key).await?;
     let summary = described.key;
     let Some(present) = properties(client, region, &summary.key_id).await? else {
