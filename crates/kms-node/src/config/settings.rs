@@ -64,6 +64,8 @@ pub struct Setting {
     pub value: Value,
     /// The contents of these files. All are public: certificates and public keys.
     pub files: Vec<String>,
+    /// Their names without directories. A node of an earlier version reports none.
+    pub file_names: Vec<String>,
 }
 
 impl std::fmt::Debug for Settings {
@@ -91,7 +93,7 @@ impl Settings {
 
     /// Returns the settings that are not passed on, because they belong to the machine.
     pub fn local(&self) -> impl Iterator<Item = Setting> {
-        self.local.iter().map(|(key, value)| Setting { key: key.clone(), value: value.clone(), files: Vec::new() })
+        self.local.iter().map(|(key, value)| Setting::without_files(key.clone(), value.clone()))
     }
 
     /// Returns the settings in force after a reload has read `later`.
@@ -114,18 +116,27 @@ impl Settings {
     pub fn export(&self) -> anyhow::Result<Vec<Setting>> {
         let export = |(key, value): (&String, &Value)| {
             let mut value = value.clone();
-            let read = |name: &mut String| {
-                let path = self.base.join(std::mem::take(name));
-                text_file::read(&path).with_context(|| format!("{key}: cannot read {}", path.display()))
+            let names = file_names(key, &mut value).into_iter();
+            let paths: Vec<PathBuf> = names.map(|name| self.base.join(std::mem::take(name))).collect();
+
+            let read = |path: &PathBuf| {
+                text_file::read(path).with_context(|| format!("{key}: cannot read {}", path.display()))
             };
-            let files = file_names(key, &mut value).into_iter().map(read).collect::<anyhow::Result<_>>()?;
-            Ok(Setting { key: key.clone(), value, files })
+            let files = paths.iter().map(read).collect::<anyhow::Result<_>>()?;
+            let file_names =
+                paths.iter().map(|path| path.file_name().unwrap_or_default().display().to_string()).collect();
+            Ok(Setting { key: key.clone(), value, files, file_names })
         };
         self.values.iter().map(export).collect()
     }
 }
 
 impl Setting {
+    /// Creates a setting that names no file.
+    pub const fn without_files(key: String, value: Value) -> Self {
+        Self { key, value, files: Vec::new(), file_names: Vec::new() }
+    }
+
     /// Returns whether a key makes sense on another node.
     pub fn is_passed_on(key: &str) -> bool {
         !is_among(key, &IDENTITY) && !is_among(key, &LOCAL)
@@ -241,5 +252,6 @@ mod tests {
         let keys: Vec<&str> = exported.iter().map(|setting| setting.key.as_str()).collect();
         assert_eq!(keys, ["log.format", "sts.oidc_issuers"]);
         assert_eq!((exported[1].value[0]["keys"].as_str(), &exported[1].files[..]), (Some(""), &["{}".to_owned()][..]));
+        assert_eq!(exported[1].file_names, ["idp.json"]);
     }
 }

@@ -171,8 +171,12 @@ impl Members for MembersService {
         _: Request<pb::ListSettingsRequest>,
     ) -> Result<Response<pb::ListSettingsResponse>, Status> {
         let config = Arc::clone(&self.handles.process.config.lock());
-        let message =
-            |it: crate::config::Setting| pb::NodeSetting { key: it.key, value: it.value.to_string(), files: it.files };
+        let message = |it: crate::config::Setting| pb::NodeSetting {
+            key: it.key,
+            value: it.value.to_string(),
+            files: it.files,
+            file_names: it.file_names,
+        };
         let local = config.settings.local().map(message).collect();
         let exported = tokio::task::spawn_blocking(move || config.settings.export()).await;
         let exported = exported.map_err(|error| Status::internal(error.to_string()))?;

@@ -3750,6 +3750,9 @@ pub struct NodeSetting {
     /// The contents of these files, in order.
     #[prost(string, repeated, tag = "3")]
     pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Their names without directories, in the same order. Empty before 1.0.
+    #[prost(string, repeated, tag = "4")]
+    pub file_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListFingerprintsRequest {}
@@ -3763,7 +3766,7 @@ pub struct ListFingerprintsResponse {
 pub struct RegionFingerprints {
     #[prost(string, tag = "1")]
     pub region: ::prost::alloc::string::String,
-    /// "root-key", "principals" or "recipient".
+    /// "root-key", "principals", "recipient" or "certificate".
     #[prost(string, tag = "2")]
     pub kind: ::prost::alloc::string::String,
     /// Oldest first. The last one is in use, or empty if the Region no longer has such a file.

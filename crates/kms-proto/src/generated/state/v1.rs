@@ -352,7 +352,7 @@ pub struct ReportFingerprints {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Fingerprints {
-    /// "root-key", "principals" or "recipient".
+    /// "root-key", "principals", "recipient", or from format level 11 "certificate".
     #[prost(string, tag = "1")]
     pub kind: ::prost::alloc::string::String,
     /// Oldest first. The last one is in use, or empty if the Region no longer has such a file.

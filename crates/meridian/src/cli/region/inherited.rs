@@ -102,7 +102,12 @@ async fn of(
 }
 
 fn parse(setting: NodeSetting) -> anyhow::Result<Setting> {
-    Ok(Setting { key: setting.key, value: setting.value.parse()?, files: setting.files })
+    Ok(Setting {
+        key: setting.key,
+        value: setting.value.parse()?,
+        files: setting.files,
+        file_names: setting.file_names,
+    })
 }
 
 /// Returns each setting that at least half of the Regions have, with its most common value, and the keys that differ.
@@ -133,8 +138,7 @@ mod tests {
     use super::*;
 
     fn source(values: &[(&str, i64)]) -> Vec<Setting> {
-        let setting =
-            |(key, it): &(&str, i64)| Setting { key: (*key).to_owned(), value: (*it).into(), files: Vec::new() };
+        let setting = |(key, it): &(&str, i64)| Setting::without_files((*key).to_owned(), (*it).into());
         values.iter().map(setting).collect()
     }
 

@@ -22,6 +22,8 @@ const IDENTITY: [&str; 7] = ["region", "partition", "cluster_id", "node_id", "bo
 const RECIPIENT: &str = "backup.recipient";
 /// The key with the URL under which clients reach the API.
 const API_URL: &str = "api.url";
+/// The extensions of certificates and public keys.
+const PUBLIC_EXTENSIONS: [&str; 5] = ["crt", "json", "jwks", "pem", "pub"];
 /// Addresses to listen on. On another host only their ports stay.
 const LISTENERS: [&str; 3] = ["api.listen", "grpc.listen", "ops.listen"];
 
@@ -303,22 +305,38 @@ impl NodeFile {
     }
 
     /// Sets a value. The files that it names are copied, unless this file names the machine's own for the same value.
+    ///
+    /// A copy keeps its name if it can. Operators replace such a file by its name in every Region, to withdraw a key.
     fn put(&mut self, setting: Setting) {
-        let Setting { key, mut value, files } = setting;
+        let Setting { key, mut value, files, file_names: own_names } = setting;
         if let Some(mut present) = self.get(&key).cloned().filter(|_| !files.is_empty()) {
             let names: Vec<String> = file_names(&key, &mut present).into_iter().map(std::mem::take).collect();
             if present == value && names.iter().all(|name| Path::new(name).is_absolute()) {
                 return;
             }
+            self.files.retain(|(name, _)| !names.contains(name));
+            self.set(&key, None);
         }
-        let prefix = key.replace(['.', '_'], "-");
-        self.files.retain(|(name, _)| !name.starts_with(&format!("{prefix}-")));
-        for (number, (name, contents)) in (1_usize..).zip(file_names(&key, &mut value).into_iter().zip(files)) {
+
+        for (index, (name, contents)) in file_names(&key, &mut value).into_iter().zip(files).enumerate() {
             let extension = if contents.trim_start().starts_with('{') { "json" } else { "pem" };
-            *name = format!("{prefix}-{number}.{extension}");
-            self.files.push((name.clone(), contents));
+            let numbered = || format!("{}-{}.{extension}", key.replace(['.', '_'], "-"), index + 1);
+            *name = own_names.get(index).filter(|own| self.is_free(own, &contents)).cloned().unwrap_or_else(numbered);
+            if self.files.iter().all(|(known, _)| known != name) {
+                self.files.push((name.clone(), contents));
+            }
         }
         self.set(&key, Some(value));
+    }
+
+    /// Returns whether a public file can be written under a name that a node has reported, without replacing another file.
+    fn is_free(&self, name: &str, contents: &str) -> bool {
+        let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        let is_public =
+            Path::new(name).extension().is_some_and(|it| PUBLIC_EXTENSIONS.iter().any(|known| it == *known));
+        let is_named = self.table.to_string().contains(&format!("{name}\""));
+        let is_taken = self.files.iter().any(|(known, other)| known == name && other != contents);
+        is_plain && is_public && !is_named && !is_taken
     }
 
     fn own_host(&self) -> Option<&str> {
@@ -426,10 +444,34 @@ mod tests {
         assert_eq!(added.get("backup.self_restore"), Some(&true.into()));
     }
 
+    fn roots_in(names: &[&str]) -> Setting {
+        Setting {
+            key: "attestation.roots".to_owned(),
+            value: vec![""].into(),
+            files: vec!["PEM".to_owned()],
+            file_names: names.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    #[test]
+    fn a_copy_keeps_its_name_unless_that_could_replace_another_file() {
+        let copies = |name: &str| {
+            let mut new = file(&format!("{DEFAULTS}[attestation]\nroots = ['nitro.pem']\n"));
+            new.put(roots_in(&["earlier.pem"]));
+            new.put(roots_in(&[name]));
+            assert_eq!(new.get("attestation.roots"), Some(&new.copied_files().into()));
+            new.copied_files().join(" ")
+        };
+
+        assert_eq!(copies("nitro.pem"), "nitro.pem");
+        for name in ["node.pem", "root.key", "node.toml", "../ca/other.pem", ""] {
+            assert_eq!(copies(name), "attestation-roots-1.pem", "{name}");
+        }
+    }
+
     #[test]
     fn public_files_are_copied_unless_the_machine_has_its_own() {
-        let roots =
-            || Setting { key: "attestation.roots".to_owned(), value: vec![""].into(), files: vec!["PEM".to_owned()] };
+        let roots = || roots_in(&[]);
         let (mut added, mut replaced) = (file(DEFAULTS), file("[attestation]\nroots = ['/etc/root.pem']\n"));
         added.put(roots());
         replaced.put(roots());
