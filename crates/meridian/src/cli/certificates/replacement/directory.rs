@@ -8,6 +8,7 @@ use super::survey::{Member, Survey};
 use crate::cli::certificates::names::{hosts_of, names_in};
 use crate::cli::certificates::renew_operator;
 use crate::exit::Failure;
+use crate::output;
 use anyhow::Context as _;
 use kms_client::Cluster;
 use kms_files::{files, text_file};
@@ -101,7 +102,25 @@ impl Directory {
             ))
             .into());
         }
+        self.drop_retired(survey)?;
         self.set_step(Step::TrustBoth)
+    }
+
+    /// Removes the authorities that no Region trusts. A copy from during an earlier replacement still has the retired one, and
+    /// step 1 would give it back to the Regions.
+    fn drop_retired(&self, survey: &Survey) -> anyhow::Result<()> {
+        let Certificates { der, pem } = pem_file::certificates(&self.cluster.tls.ca)?;
+        let kept: Vec<String> = der.iter().zip(pem).filter(|(der, _)| survey.trusts(der)).map(|(_, pem)| pem).collect();
+        if kept.len() == der.len() {
+            return Ok(());
+        }
+
+        let file = self.cluster.tls.ca.display();
+        if kept.is_empty() {
+            return Err(Failure::failed(format!("no Region reports an authority of {file}")).into());
+        }
+        output::note(format_args!("{file} had an authority that no Region trusts. It is removed from that file."));
+        write(&self.cluster.tls.ca, &kept.concat())
     }
 
     /// Writes the files with which this command reaches the Regions, and puts the new key in force.

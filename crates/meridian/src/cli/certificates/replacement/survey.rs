@@ -70,6 +70,11 @@ impl Survey {
         })
     }
 
+    /// Returns whether any Region trusts this authority.
+    pub(super) fn trusts(&self, authority: &CertificateDer<'static>) -> bool {
+        self.members.iter().flat_map(|member| &member.report).any(|report| report.authorities.contains(authority))
+    }
+
     /// Returns a Region that trusts another authority than these.
     pub(super) fn trusting_more_than(&self, authorities: &[CertificateDer<'static>]) -> Option<&RegionName> {
         let trusts_more = |report: &Report| !includes(authorities, &report.authorities);
