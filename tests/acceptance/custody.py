@@ -3,6 +3,7 @@
 Usage: `python -m acceptance.custody MERIDIAN`.
 """
 
+import base64
 import http.client
 import json
 import re
@@ -20,6 +21,7 @@ from typing import Any
 
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from harness.agent import Agent, frozen
 from harness.alone import alone
@@ -265,6 +267,28 @@ def an_operator_from_other_tools_is_listed_at_its_first_call_and_can_be_revoked(
     unused = operator_from_openssl("leaver", "admin")
     exits_with(1, "That name is revoked now", "operator", "revoke", "leaver", "--yes")
     eventually("a certificate that never called is refused", lambda: is_revoked(unused))
+
+
+@claim
+def status_names_a_region_that_still_trusts_a_withdrawn_key_of_an_issuer() -> None:
+    def install(key: bytes, *regions: str) -> None:
+        public = base64.urlsafe_b64encode(Ed25519PrivateKey.from_private_bytes(key).public_key().public_bytes_raw())
+        jwk = {"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": public.decode().rstrip("=")}
+        for region in regions:
+            (cluster.directory / region / "idp.json").write_text(json.dumps({"keys": [jwk]}))
+            cluster.nodes[region].send_signal(signal.SIGHUP)
+
+    def groups() -> list[list[str]]:
+        return sorted(report("status")["differing_settings"].get("sts.oidc_issuers.keys", {}).values())
+
+    for region in REGIONS:
+        with open(cluster.directory / region / "node.toml", "a") as file:
+            file.write('\n[[sts.oidc_issuers]]\nurl = "https://idp.example"\nkeys = "idp.json"\naudiences = ["kms"]\n')
+    install(b"1" * 32, *REGIONS)
+    install(b"2" * 32, EU, AP)
+    eventually("the Region stands out", lambda: [US] in groups() and len(groups()) == 2)
+    install(b"2" * 32, US)
+    eventually("the Regions agree", lambda: groups() == [])
 
 
 @claim

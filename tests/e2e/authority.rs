@@ -35,6 +35,8 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     advance(&cluster, "--begin", "Step 1 of 4").await;
     deliver(&cluster, &[US, EU]);
     is_held_back(&cluster, "--begin", &["Region ap-southeast-1 does not trust the new authority (ca.pem)"]).await;
+    let status = cluster.cli(&["status"]).await;
+    assert!(status.stdout.contains("The setting tls.ca differs between Regions"), "{status:?}");
     deliver(&cluster, &[AP]);
     advance(&cluster, "", "Step 2 of 4").await;
 
@@ -49,6 +51,7 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     advance(&cluster, "--lock-out --yes", "Step 3 of 4").await;
     let next = cluster.directory().join("ca/next");
     let offline_copy = ["ca.pem", "step"].map(|name| (next.join(name), std::fs::read(next.join(name)).unwrap()));
+    let both_authorities = std::fs::read_to_string(cluster.authority()).unwrap();
 
     for region in [US, EU] {
         deliver(&cluster, &[region]);
@@ -85,6 +88,14 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     }
     advance(&cluster, "--begin --lock-out", "Step 1 of 4").await;
     assert_ne!(std::fs::read(next.join("ca.pem")).unwrap(), offline_copy[0].1);
+
+    // Nor must it give the retired authority back to the Regions.
+    std::fs::remove_dir_all(&next).unwrap();
+    std::fs::write(cluster.authority(), &both_authorities).unwrap();
+    advance(&cluster, "--begin", "Step 1 of 4").await;
+    let (retired, _) = both_authorities.split_once("-----END").unwrap();
+    let written = std::fs::read_to_string(cluster.directory().join(EU).join("ca.pem")).unwrap();
+    assert!(!written.contains(retired) && written.matches("-----END").count() == 2, "{written}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -110,7 +110,8 @@ async fn a_certificate_stays_valid_while_the_cluster_needs_its_vote() {
 
     let replace = ["region", "replace", &format!("{EU}=127.0.0.20"), "--yes", "--no-wait"];
     let first = cluster.cli(&replace).await.done();
-    assert!(first.stderr.contains("vote no longer counts"), "{first:?}");
+    // The reason depends on the leader: if the former node leads, no Region confirms the members now.
+    assert!(first.stderr.contains("is still valid") && first.stderr.contains("certificates revoke"), "{first:?}");
     assert!(!is_revoked(&cluster, &former).await);
 
     cluster.start_again(AP).await;

@@ -1,5 +1,6 @@
 //! `meridian.cluster.v1`: the operator's view of this Region and, through it, of the cluster.
 
+mod compared_settings;
 mod extend_lease;
 mod held_dates;
 mod key_counts;
@@ -139,14 +140,7 @@ impl ClusterService {
             file_differences: handles.member.fingerprints.differences(&state),
             accounts: handles.identity.known.principals.accounts().iter().map(ToString::to_string).collect(),
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
-            settings: handles
-                .process
-                .config
-                .lock()
-                .compared()
-                .into_iter()
-                .map(|(key, it)| (key.to_owned(), it))
-                .collect(),
+            settings: compared_settings::of(handles).collect(),
             issuer_faults: handles.identity.issuers.faults(),
             reload_faults: handles.process.reload_faults.lock().clone(),
             backup_folder: handles.backups.folder.as_ref().map(|folder| folder.status()),
