@@ -21,7 +21,7 @@ from typing import Any
 
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from harness.agent import Agent, frozen
 from harness.alone import alone
@@ -271,9 +271,10 @@ def an_operator_from_other_tools_is_listed_at_its_first_call_and_can_be_revoked(
 
 @claim
 def status_names_a_region_that_still_trusts_a_withdrawn_key_of_an_issuer() -> None:
-    def install(key: bytes, *regions: str) -> None:
-        public = base64.urlsafe_b64encode(Ed25519PrivateKey.from_private_bytes(key).public_key().public_bytes_raw())
-        jwk = {"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": public.decode().rstrip("=")}
+    def install(private: int, *regions: str) -> None:
+        point = ec.derive_private_key(private, ec.SECP256R1()).public_key().public_numbers()
+        x, y = (base64.urlsafe_b64encode(number.to_bytes(32)).decode().rstrip("=") for number in (point.x, point.y))
+        jwk = {"kty": "EC", "crv": "P-256", "kid": "one", "x": x, "y": y}
         for region in regions:
             (cluster.directory / region / "idp.json").write_text(json.dumps({"keys": [jwk]}))
             cluster.nodes[region].send_signal(signal.SIGHUP)
@@ -284,10 +285,10 @@ def status_names_a_region_that_still_trusts_a_withdrawn_key_of_an_issuer() -> No
     for region in REGIONS:
         with open(cluster.directory / region / "node.toml", "a") as file:
             file.write('\n[[sts.oidc_issuers]]\nurl = "https://idp.example"\nkeys = "idp.json"\naudiences = ["kms"]\n')
-    install(b"1" * 32, *REGIONS)
-    install(b"2" * 32, EU, AP)
+    install(11, *REGIONS)
+    install(22, EU, AP)
     eventually("the Region stands out", lambda: [US] in groups() and len(groups()) == 2)
-    install(b"2" * 32, US)
+    install(22, US)
     eventually("the Regions agree", lambda: groups() == [])
 
 
