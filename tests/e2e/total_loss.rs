@@ -5,9 +5,10 @@ use crate::health::finds;
 use crate::self_restore::{copy, error_for, put_back};
 use crate::snapshots::{changed_after_snapshot, restart};
 use crate::whole_restore::{AS_NEW, listed, test_restore};
+use aws_sdk_kms::types::KeyState;
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
-use meridian_tests::{EU, US, eventually, keys, refused};
+use meridian_tests::{AP, EU, REGIONS, US, eventually, keys, refused};
 use std::env::temp_dir;
 
 const SETTINGS: &str = "self_restore = true\nrecipients = [\"any\"]\n";
@@ -190,4 +191,56 @@ async fn changes_that_the_lost_cluster_had_skipped_are_named_in_place() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_that_the_lost_cluster_had_skipped_are_named_on_a_new_installation() {
     changes_that_the_lost_cluster_had_skipped_are_named(Way::NewInstallation).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_has_left_with_its_region_returns_only_on_request() {
+    let folder = BackupFolder::create();
+    let mut lost = start(&REGIONS, &folder, SETTINGS).await;
+    let mut key_ids = Vec::new();
+    for _ in 0..3 {
+        let key_id = keys::create_primary(&lost.kms(US)).await;
+        keys::replicate(&lost.kms(US), &lost.kms(EU), &key_id).await;
+        grant(&lost.kms(EU), &key_id).await;
+        key_ids.push(key_id);
+    }
+    let [left, wanted, replicated_again] = &key_ids[..] else { unreachable!() };
+    let before = folder.back_up(&lost, EU, "before").await;
+
+    drop(lost.cli(&["region", "remove", EU, "--yes"]).await.done());
+    assert_eq!(lost.ended(EU).code(), Some(64));
+    std::fs::remove_dir_all(lost.data_dir(EU)).unwrap();
+    lost.add(EU).await;
+    drop(folder.restore(&lost, &["--to", EU, "--yes"]).await.done());
+    keys::replicate(&lost.kms(US), &lost.kms(EU), replicated_again).await;
+    lost.until_settled().await;
+
+    // The Region's own restore comes first, so no other one has shown yet who holds the keys.
+    let cluster = lose(lost, &REGIONS, &folder, Way::NewInstallation).await;
+    let report = folder.restore(&cluster, &[&EU_AS_NEW[..], &["--output", "json"]].concat()).await.done().json();
+    let mut skipped = [left, wanted];
+    skipped.sort();
+    assert_eq!(report["restored"]["keys_no_longer_held"], serde_json::json!(skipped));
+    for region in [US, AP] {
+        drop(folder.restore(&cluster, &["--to", region, "--new-cluster", "--yes"]).await.done());
+    }
+    for source in [&folder, &before] {
+        drop(source.restore(&cluster, &EU_AS_NEW).await.done());
+    }
+    cluster.until_settled().await;
+
+    let eu = cluster.kms(EU);
+    assert_eq!(keys::state(&cluster.kms(US), left).await, Some(KeyState::Enabled));
+    assert_eq!(error_for(&eu, left).await, "NotFoundException");
+    assert_eq!(keys::state(&eu, replicated_again).await, Some(KeyState::Enabled));
+    assert_eq!(grants(&eu, replicated_again).await, [""; 0]);
+
+    drop(folder.restore(&cluster, &[&EU_AS_NEW[..], &["--destroyed", wanted]].concat()).await.done());
+    assert_eq!(keys::state(&eu, wanted).await, Some(KeyState::Enabled));
+    assert_eq!(error_for(&eu, left).await, "NotFoundException");
+
+    // A new replica gets nothing of the one that has left.
+    keys::replicate(&cluster.kms(US), &eu, left).await;
+    drop(folder.restore(&cluster, &EU_AS_NEW).await.done());
+    assert_eq!(grants(&eu, left).await, [""; 0]);
 }

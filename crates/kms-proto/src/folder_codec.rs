@@ -87,7 +87,9 @@ fn deletion(key: &[u8]) -> Result<RegionalChange, FormatError> {
         Removal::Grant(key_id, grant_id) => Ok(RegionalChange::DeleteGrant(key_id, grant_id)),
         Removal::Alias(account, name) => Ok(RegionalChange::DeleteAlias(account, name)),
         Removal::Key(key_id) => Ok(RegionalChange::DeleteKey(key_id)),
-        Removal::Tombstones | Removal::Tag(..) | Removal::Import(..) => Err(RECORD.error("unknown kind of row")),
+        Removal::Tombstones | Removal::Tag(..) | Removal::Import(..) | Removal::Departure(_) => {
+            Err(RECORD.error("unknown kind of row"))
+        }
     }
 }
 

@@ -138,6 +138,10 @@ impl Sending<'_> {
             let mut destroyed = BTreeSet::new();
             while let Some((mut key, grants_after)) = keys.next_if(|_| bytes < BYTES_PER_CALL) {
                 let (all, key_id) = (key.grants.len(), key.record.key_id);
+                if self.has_left_lost_cluster(&key) {
+                    findings.left.insert(key_id.to_string());
+                    continue;
+                }
                 if self.source.backup.source.has_destroyed(&key) && !self.options.brought_back.contains(&key_id) {
                     destroyed.insert(key_id.to_string());
                 }
@@ -170,6 +174,13 @@ impl Sending<'_> {
             findings.add(answer);
         }
         Ok(())
+    }
+
+    /// Returns whether the Region will skip a replica that has left with it. It cannot say so in a plan, which is made before
+    /// it has the tombstones.
+    fn has_left_lost_cluster(&self, key: &KeyBackup) -> bool {
+        let is_wanted = self.options.brought_back.contains(&key.record.key_id);
+        self.source.is_foreign && self.source.backup.source.has_departed(key) && !is_wanted
     }
 
     async fn ask(&self, content: RestoreKeysRequest, changes: bool) -> Result<RestoreKeysResponse> {

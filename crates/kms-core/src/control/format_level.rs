@@ -109,7 +109,8 @@ impl FormatLevel {
             Self::STABLE => {
                 "A Region that has missed the change of a secret is reported. A node that returns to a snapshot with memory \
                  tells its own later backup files from those of a clone. Each chain of the audit log gets a folder of its own in \
-                 archives, with its public keys. The certificate of a replaced or removed node is revoked."
+                 archives, with its public keys. Nodes record their certificates, so that a replacement revokes all of \
+                 them. A Region that is added again records in its backups which replicas have left it."
             }
             _ => "",
         }

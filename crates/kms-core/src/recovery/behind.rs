@@ -9,7 +9,7 @@ use crate::control::{ControlState, FormatLevel, Holder, KeySet};
 use crate::reconcile::{Step, next_step};
 use crate::recovery::legacy;
 use crate::recovery::merge::{Cells, KeyCells, Replica};
-use crate::recovery::set_aside::{deleted_in, follows_deletion, is_set_aside};
+use crate::recovery::set_aside::{ended_in, follows_deletion, is_set_aside};
 use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Removal, Stamp};
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,19 +121,19 @@ impl Baseline {
         change(regional, cells)
     }
 
-    /// Gives the store the destructions that only the control log has, so that its backups have them if the cluster is lost.
+    /// Gives the store the destructions and departures that only the control log has, so that its backups have them if the cluster is lost.
     fn tombstones(&self, regional: &RegionalState, control: &ControlState) -> Vec<RegionalBody> {
         if control.format_level() < FormatLevel::STAMPS {
             return Vec::new();
         }
-        let recorded = control.destroyed_in(&self.region).into_iter().chain(deleted_in(&self.region, control));
+        let destroyed = control.destroyed_in(&self.region).into_iter().map(|(key_id, at)| (Removal::Key(key_id), at));
+        let recorded = destroyed.chain(ended_in(&self.region, control));
         let dropped = regional.removal(&Removal::Tombstones);
-        let is_lacking = |(key_id, at): &(KeyId, Timestamp)| {
-            let known = regional.removal(&Removal::Key(*key_id));
-            regional.key(key_id).is_none() && known.is_none() && dropped < Some(Stamp::at(*at))
+        let is_lacking = |(removal, at): &(Removal, Timestamp)| {
+            let (Removal::Key(key_id) | Removal::Departure(key_id)) = removal else { return false };
+            regional.key(key_id).is_none() && regional.removal(removal).is_none() && dropped < Some(Stamp::at(*at))
         };
-        let lacking: Vec<_> =
-            recorded.filter(is_lacking).map(|(id, at)| (Removal::Key(id), Stamp::end_of(at))).collect();
+        let lacking: Vec<_> = recorded.filter(is_lacking).map(|(removal, at)| (removal, Stamp::end_of(at))).collect();
         lacking.chunks(ROWS_PER_COMMAND).map(|some| Cells::of_removals(some.iter().cloned()).into()).collect()
     }
 

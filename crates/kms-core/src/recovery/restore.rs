@@ -30,6 +30,7 @@ pub use step::{Action, Step};
 use crate::control::{ControlBody, ControlState, FormatLevel, RecoveryBody};
 use crate::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use crate::recovery::merge::is_destroyed;
+use crate::recovery::set_aside::has_departed;
 use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal};
 use kms_types::{GrantId, KeyId, KeyMaterialId, NameEpoch, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -197,6 +198,10 @@ impl Restorer {
 
         let step = match key.record.is_multi_region() {
             true if self.terms.keys_only => None,
+            true if self.has_left_lost_cluster(&key.record, present) => {
+                report.fate = Fate::Left;
+                None
+            }
             true if !self.terms.is_certain => {
                 let existing = present.regional.key(&report.key_id).filter(|it| it.created_at == key.record.created_at);
                 let step = existing.and_then(|it| self.plan_rows(offer, saved, Some(it), present, &mut report));
@@ -256,6 +261,13 @@ impl Restorer {
         is_outweighed
             || is_destroyed(stamps.of(&Property::State), destroyed)
             || is_unreported && !self.terms.brought_back.contains(key_id)
+    }
+
+    /// Returns whether a replica had left the lost cluster with its Region. A new cluster has no history of that, and cannot
+    /// know whether another Region's backup has the key. So only an operator brings such a replica back.
+    fn has_left_lost_cluster(&self, record: &KeyRecord, present: &Present<'_>) -> bool {
+        let departure = present.regional.removal(&Removal::Departure(record.key_id));
+        self.terms.new_cluster && has_departed(record, departure) && !self.terms.brought_back.contains(&record.key_id)
     }
 
     /// Returns the epoch in this cluster for a text of the backup.

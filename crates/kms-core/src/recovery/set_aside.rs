@@ -10,7 +10,7 @@ use crate::control::{
 use crate::disable::DisableOrder;
 use crate::recovery::lost_versions::versions_of;
 use crate::recovery::restore::{Addition, Offered};
-use crate::regional::{KeyRecord, Lifecycle, LocalMaterial, Property};
+use crate::regional::{KeyRecord, Lifecycle, LocalMaterial, Property, Removal, Stamp};
 use kms_types::{KeyId, KeyMaterialId, Origin, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,13 +78,28 @@ fn was_import_deleted(
     end == HoldingEnd::Withdrawn || end == HoldingEnd::ImportRemoved && !is_loss
 }
 
-/// Returns the multi-Region keys that a Region no longer holds because a caller has deleted them there, each with the time.
-pub(crate) fn deleted_in(region: &RegionName, control: &ControlState) -> impl Iterator<Item = (KeyId, Timestamp)> {
+/// Returns the tombstones of the multi-Region keys that a Region no longer holds, each with its time. A key that was given up
+/// with the Region has none, because only that Region's backups can return it.
+pub(crate) fn ended_in(region: &RegionName, control: &ControlState) -> impl Iterator<Item = (Removal, Timestamp)> {
     control.histories().filter_map(move |history| {
-        let last = history.ends_in(region).max_by_key(|(mark, _)| *mark)?;
-        let is_held = control.key_set(&history.key_id).is_some_and(|set| set.is_held_by(region));
-        (!is_held && is_deletion(region, control, last)).then_some((history.key_id, last.0.at))
+        let (mark, end) = history.ends_in(region).max_by_key(|(mark, _)| *mark)?;
+        if control.key_set(&history.key_id).is_some_and(|set| set.is_held_by(region)) {
+            return None;
+        }
+
+        if is_deletion(region, control, (mark, end)) {
+            Some((Removal::Key(history.key_id), mark.at))
+        } else if end == HoldingEnd::ReplicaRemoved && control.format_level() >= FormatLevel::STABLE {
+            Some((Removal::Departure(history.key_id), mark.at))
+        } else {
+            None
+        }
     })
+}
+
+/// Returns whether a key resource is from before its Region's `departure`, the stamp of a [`Removal::Departure`].
+pub(crate) fn has_departed(record: &KeyRecord, departure: Option<Stamp>) -> bool {
+    departure.is_some_and(|departure| record.created_at <= departure.time())
 }
 
 /// Returns whether a caller has deleted the last replica of a key that a Region had before its present one.

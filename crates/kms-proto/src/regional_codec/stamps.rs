@@ -128,6 +128,7 @@ pub fn removal_key(removal: &Removal) -> Vec<u8> {
         Removal::Key(key_id) => (3, key_id.as_bytes(), &[]),
         Removal::Tag(key_id, name) => (4, key_id.as_bytes(), name.as_bytes()),
         Removal::Import(key_id, material_id) => (5, key_id.as_bytes(), material_id.as_bytes()),
+        Removal::Departure(key_id) => (6, key_id.as_bytes(), &[]),
     };
     [&[REMOVAL_PREFIX, kind], owner, name].concat()
 }
@@ -158,6 +159,7 @@ pub(crate) fn parse_name(kind: u8, name: &[u8]) -> Result<Removal, FormatError> 
         3 => Removal::Key(parse_key_id(name)?),
         4 => of_key().and_then(|(key_id, name)| Ok(Removal::Tag(key_id, text(name)?.to_owned())))?,
         5 => of_key().and_then(|(key_id, id)| Ok(Removal::Import(key_id, ROW.material_id(id)?)))?,
+        6 => Removal::Departure(parse_key_id(name)?),
         _ => return Err(ROW.error("kind of tombstone")),
     })
 }

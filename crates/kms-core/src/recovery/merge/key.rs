@@ -201,7 +201,11 @@ impl KeyCells {
                 Removal::Import(_, id) => {
                     keep_greater(&mut cells.imports, id, Cell { stamp, value: Import::default() })
                 }
-                Removal::Tombstones | Removal::Grant(..) | Removal::Alias(..) | Removal::Key(_) => {}
+                Removal::Tombstones
+                | Removal::Grant(..)
+                | Removal::Alias(..)
+                | Removal::Key(_)
+                | Removal::Departure(_) => {}
             }
         }
         cells

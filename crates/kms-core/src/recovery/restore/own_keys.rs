@@ -47,7 +47,7 @@ impl OwnKeys<'_> {
                 self.has(key_id)
             }
             Removal::Alias(account, name) => self.has_alias(account, name),
-            Removal::Tombstones => false,
+            Removal::Tombstones | Removal::Departure(_) => false,
         }
     }
 

@@ -4,6 +4,7 @@ use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, Seale
 use crate::recovery::backup::{KeyBackup, SharedBackup, Vouchers};
 use crate::recovery::legacy::{Generation, LostImports};
 use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed, keep_greater};
+use crate::recovery::set_aside::has_departed;
 use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::cmp::Reverse;
@@ -47,6 +48,12 @@ impl Source {
     pub fn has_destroyed(&self, key: &KeyBackup) -> bool {
         let state = key.stamps.as_ref().map(|stamps| stamps.of(&Property::State)).unwrap_or_default();
         is_destroyed(state, self.removals.get(&Removal::Key(key.record.key_id)).copied())
+    }
+
+    /// Returns whether the source itself shows that one of its replicas has left with the Region.
+    #[must_use]
+    pub fn has_departed(&self, key: &KeyBackup) -> bool {
+        has_departed(&key.record, self.removals.get(&Removal::Departure(key.record.key_id)).copied())
     }
 
     /// Adds the tombstones of another source.

@@ -116,7 +116,7 @@ impl RegionalState {
                 Removal::Grant(key_id, grant_id) => {
                     self.grant(key_id, grant_id).into_iter().for_each(|it| own.add_grant(it, listed(key_id)));
                 }
-                Removal::Tombstones => {}
+                Removal::Tombstones | Removal::Departure(_) => {}
             }
             self.removal(&item).into_iter().for_each(|stamp| own.remove(item.clone(), stamp));
         }

@@ -71,6 +71,7 @@ pub(crate) fn regional_rows() -> Vec<(&'static str, RegionalChange)> {
         ("tombstone-of-key", tombstone(Removal::Key(single()))),
         ("tombstone-of-tag", tombstone(Removal::Tag(single(), "team".to_owned()))),
         ("tombstone-of-import", tombstone(Removal::Import(single(), material(1)))),
+        ("tombstone-of-departure", tombstone(Removal::Departure(multi()))),
         ("tombstones-dropped", tombstone(Removal::Tombstones)),
         ("unstamped-until", RegionalChange::PutUnstampedUntil(stamp)),
     ]
@@ -126,6 +127,7 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
         (strategies::key(), any::<[u8; 32]>()).prop_map(|(key_id, id)| Removal::Grant(key_id, GrantId::from_bytes(id))),
         (strategies::account(), strategies::alias()).prop_map(|(account, name)| Removal::Alias(account, name)),
         strategies::key().prop_map(Removal::Key),
+        strategies::key().prop_map(Removal::Departure),
         (strategies::key(), ".{0,4}").prop_map(|(key_id, name)| Removal::Tag(key_id, name)),
         (strategies::key(), strategies::material()).prop_map(|(key_id, id)| Removal::Import(key_id, id)),
     ];

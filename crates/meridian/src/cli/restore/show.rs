@@ -108,7 +108,8 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
     add(
         &found.left,
         NAMED_MAX,
-        "multi-Region keys are no longer held by the Region and are skipped; replicate those again that it should hold",
+        "multi-Region keys are no longer held by the Region and are skipped; replicate those again that it should hold, \
+         or name one with --destroyed if no Region of a new cluster has it",
     );
     add(
         &found.without_material,
