@@ -81,6 +81,22 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     does(&cluster, "renewed", "operator list");
     is_refused(&cluster, ".", "operator create retired --rights read --out again", "is revoked");
 
+    // A copy from during the replacement gives a new node neither the retired authority nor a certificate of it.
+    let (retired, _) = both_authorities.split_once("-----END").unwrap();
+    let (key, present) = (cluster.directory().join("ca/ca-key.pem"), std::fs::read(cluster.authority()).unwrap());
+    let present_key = std::fs::read(&key).unwrap();
+    std::fs::write(cluster.authority(), &both_authorities).unwrap();
+    std::fs::copy(cluster.directory().join("ca/former-ca-key.pem"), &key).unwrap();
+    let add = ["region", "add", "sa-east-1=127.0.0.20", "--no-wait"];
+    let refused = cluster.cli(&add).await;
+    assert!(refused.code != 0 && refused.stderr.contains("no Region trusts the authority of the key"), "{refused:?}");
+    assert!(!cluster.cli(&["region", "list"]).await.done().stdout.contains("sa-east-1"));
+    std::fs::write(&key, present_key).unwrap();
+    drop(cluster.cli(&add).await.done());
+    assert_eq!(std::fs::read(cluster.directory().join("sa-east-1/ca.pem")).unwrap(), present);
+    drop(cluster.cli(&["region", "remove", "sa-east-1", "--yes", "--lose-keys"]).await.done());
+    std::fs::write(cluster.authority(), present).unwrap();
+
     // A directory from offline storage must not continue the replacement that has ended.
     std::fs::create_dir(&next).unwrap();
     for (file, contents) in &offline_copy {
@@ -93,7 +109,6 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     std::fs::remove_dir_all(&next).unwrap();
     std::fs::write(cluster.authority(), &both_authorities).unwrap();
     advance(&cluster, "--begin", "Step 1 of 4").await;
-    let (retired, _) = both_authorities.split_once("-----END").unwrap();
     let written = std::fs::read_to_string(cluster.directory().join(EU).join("ca.pem")).unwrap();
     assert!(!written.contains(retired) && written.matches("-----END").count() == 2, "{written}");
 }

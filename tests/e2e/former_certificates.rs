@@ -89,9 +89,12 @@ async fn a_removed_node_destroys_its_keys_and_its_certificate_ends() {
     cluster.add(AP).await;
     drop(cluster.cli(&["region", "remove", EU, "--yes", "--no-wait"]).await.done());
     assert_eq!(cluster.ended(EU).code(), Some(64));
+    let warns = || async { cluster.cli(&["status"]).await.stderr.contains("certificate is still valid").then_some(()) };
+    eventually("status names the certificate", warns).await;
     cluster.add(EU).await;
     until_revoked(&cluster, &of_eu).await;
     cluster.until_settled().await;
+    assert_eq!(cluster.cli(&["status"]).await.done().stderr, "");
 
     // A node that never ran has only the certificate in its directory.
     drop(cluster.cli(&["region", "add", &format!("{NEW}=127.0.0.20"), "--no-wait"]).await.done());

@@ -4,6 +4,7 @@
 //! This suite has no libtest harness, which would count a suite that cannot run as passed.
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
+mod former_node;
 mod later_use;
 mod load;
 mod outdated;
@@ -42,6 +43,10 @@ fn main() -> ExitCode {
                     say("upgrades: a deleted replica in the released data gives no access to its successor");
                     runtime.block_on(outdated::undoes_no_request(binary, level));
                     say("upgrades: a stale folder and an older copy undo no request that the cluster knows of");
+                }
+                if level >= former_node::REVOCATIONS_FROM {
+                    runtime.block_on(former_node::loses_its_certificate(binary));
+                    say("upgrades: a node that is replaced during the upgrade loses its certificate");
                 }
                 say(&format!("upgrades: {} passed", version.name));
                 tested += 1;

@@ -1,12 +1,14 @@
 //! The members of the cluster.
 
+mod authorities;
 mod fingerprints;
 mod former_certificates;
 mod reader;
 mod waiting;
 
+pub use authorities::authorities;
 pub use fingerprints::fingerprints;
-pub use former_certificates::{Revocation, revoke_former};
+pub use former_certificates::{Revocation, Unrevoked, revoke_former, unrevoked};
 pub(crate) use reader::Reader;
 pub use waiting::Supervision;
 pub(crate) use waiting::{Progress, until_voter};

@@ -144,6 +144,25 @@ impl Authority {
         Ok(Self { cluster_id: cluster_id.clone(), path, certificates, signer })
     }
 
+    /// Drops the certificates that the cluster does not trust, so that a new node gets none of them. Returns how many.
+    ///
+    /// # Errors
+    /// [`PkiError::Unfit`] if the key belongs to a dropped one.
+    pub fn keep_only(&mut self, trusted: &[Vec<u8>]) -> Result<usize, PkiError> {
+        let Certificates { der, pem } = &self.certificates;
+        let all = der.iter().cloned().zip(pem.iter().cloned());
+        let (der, pem): (Vec<_>, Vec<_>) = all.filter(|(der, _)| trusted.iter().any(|it| **it == **der)).unzip();
+        let dropped = self.certificates.der.len() - der.len();
+        self.certificates = Certificates { der, pem };
+
+        if dropped > 0 && self.issue_operator().is_err() {
+            let reason =
+                "no Region trusts the authority of the key beside it; the copy may be from before a replacement";
+            return Err(PkiError::Unfit { path: self.path.clone(), reason });
+        }
+        Ok(dropped)
+    }
+
     /// Returns the authority's certificate as PEM.
     #[must_use]
     pub fn certificate_pem(&self) -> String {

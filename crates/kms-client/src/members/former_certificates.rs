@@ -4,6 +4,7 @@
 //! interrupted one. With a revoked certificate a node can still learn that it is a former member, but cannot vote.
 
 use super::{Member, MemberList, Reader, fingerprints};
+use crate::status::answered;
 use crate::{Client, Result, Standing, operators};
 use kms_core::control::{FileKind, FormatLevel, NodeCertificate};
 use kms_types::{RegionName, SerialNumber};
@@ -25,9 +26,38 @@ pub enum Revocation {
     Done(BTreeSet<SerialNumber>),
     /// These stay valid, because the cluster needs a former node's vote.
     AwaitsVote(BTreeSet<SerialNumber>),
-    /// These stay valid until the upgrade is finished. An earlier version would not stop a former node that has a revoked
-    /// certificate.
+    /// These stay valid, because every Region runs an earlier version. None of them would stop a former node that has a
+    /// revoked certificate.
     AwaitsUpgrade(BTreeSet<SerialNumber>),
+}
+
+/// The certificates that former nodes may still use.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unrevoked {
+    /// Those on record that can be revoked now.
+    pub serials: BTreeSet<SerialNumber>,
+    /// The Regions with a former node of which the cluster has no certificate on record.
+    pub unrecorded: BTreeSet<String>,
+}
+
+/// Returns what [`revoke_former`] has left valid, for example after a removal that no command has waited for.
+///
+/// # Errors
+/// Fails when no Region answers, or the operator is no administrator.
+pub async fn unrevoked(client: &Client) -> Result<Unrevoked> {
+    let members = super::list(client).await?;
+    if !members.members.iter().any(has_left) {
+        return Ok(Unrevoked::default());
+    }
+
+    let histories = histories(client, &members).await?;
+    let is_recorded = |member: &Member| histories.iter().flatten().any(|it| it.node_id == member.node_id);
+    let unrecorded = members.members.iter().filter(|member| has_left(member) && !is_recorded(member));
+    let mut serials = BTreeSet::new();
+    if !has_former_voter(&members, None) {
+        serials = still_valid(client, to_revoke(&members.members, None, &histories, &serials)).await?;
+    }
+    Ok(Unrevoked { serials, unrecorded: unrecorded.map(|member| member.region.clone()).collect() })
 }
 
 /// Revokes the certificates on record for the former nodes of a Region, or of all Regions, and the `further` ones. It skips
@@ -42,23 +72,16 @@ pub async fn revoke_former(
 ) -> Result<Revocation> {
     let mut reader = Reader::new(client, region);
     let mut members = reader.ask_for_change().await?;
-    let through = members.answered_by.clone();
-    let recorded = fingerprints::ask(client, &through).await?;
-    let histories = recorded.iter().filter(|history| history.kind == FileKind::Certificate.as_str());
-    let histories: Vec<Vec<NodeCertificate>> = histories
-        .map(|history| history.values.iter().filter_map(|text| NodeCertificate::parse(text)).collect())
-        .collect();
-
-    let mut serials = to_revoke(&members.members, region, &histories, further);
+    let serials = to_revoke(&members.members, region, &histories(client, &members).await?, further);
     if serials.is_empty() {
         return Ok(Revocation::Unknown);
     }
-    let revoked = operators::list(client).await?.revoked_certificates;
-    serials.retain(|serial| revoked.iter().all(|revocation| revocation.serial != serial.as_str()));
+    let serials = still_valid(client, serials).await?;
     if serials.is_empty() {
         return Ok(Revocation::Done(serials));
     }
-    if client.status_of(&through).await?.format_level < Some(FormatLevel::STABLE.0) {
+    let statuses = client.statuses().await?;
+    if !answered(&statuses).any(|(_, status)| status.readable_format_level >= Some(FormatLevel::STABLE.0)) {
         return Ok(Revocation::AwaitsUpgrade(serials));
     }
 
@@ -74,6 +97,19 @@ pub async fn revoke_former(
         operators::revoke_certificate(client, serial).await?;
     }
     Ok(Revocation::Done(serials))
+}
+
+/// Returns the certificates on record for each Region, with the one in use last.
+async fn histories(client: &Client, members: &MemberList) -> Result<Vec<Vec<NodeCertificate>>> {
+    let recorded = fingerprints::ask(client, &members.answered_by).await?;
+    let histories = recorded.iter().filter(|history| history.kind == FileKind::Certificate.as_str());
+    Ok(histories.map(|it| it.values.iter().filter_map(|text| NodeCertificate::parse(text)).collect()).collect())
+}
+
+async fn still_valid(client: &Client, mut serials: BTreeSet<SerialNumber>) -> Result<BTreeSet<SerialNumber>> {
+    let revoked = operators::list(client).await?.revoked_certificates;
+    serials.retain(|serial| revoked.iter().all(|revocation| revocation.serial != serial.as_str()));
+    Ok(serials)
 }
 
 fn has_left(member: &Member) -> bool {

@@ -1,5 +1,6 @@
 //! `meridian status`: the state of every Region of a cluster, as each reports it.
 
+use super::certificates::former::warn_of_unrevoked;
 use super::cluster::ClusterArgs;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
@@ -9,8 +10,8 @@ use kms_client::{Client, Role, failover};
 use kms_types::Rights;
 use std::time::Duration;
 
-/// Longest wait for the keys that can move back. The rest of the status does not depend on them.
-const WAY_BACK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longest wait for the keys that can move back, and for former nodes' certificates. The rest of the status does not depend on them.
+const EXTRAS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Show the state of every Region: role in the control log, position, keys, and the Regions that it reaches.
 #[derive(Debug, Args)]
@@ -45,6 +46,13 @@ pub(crate) fn run(args: StatusArgs) -> anyhow::Result<()> {
         }
         Format::Json => output::advice_json(&status)?,
     }
+
+    // A development cluster keeps all its keys in one directory, so it revokes no certificate.
+    let is_administrator = client.holder().is_some_and(|(_, rights)| *rights == Rights::Admin);
+    if args.cluster.file().is_some() && is_administrator && status.control_changes_work {
+        runtime.block_on(warn_of_unrevoked(&client.with_timeout(client.answer_timeout().min(EXTRAS_TIMEOUT))));
+    }
+
     match &status.problem {
         None => Ok(()),
         Some(problem) if status.is_refused() => Err(Failure::failed(problem).into()),
@@ -58,7 +66,7 @@ async fn ways_back(client: &Client, status: &Status) -> Vec<String> {
     if !status.control_changes_work || client.holder().is_none_or(|(_, rights)| *rights == Rights::Backup) {
         return Vec::new();
     }
-    let client = &client.with_timeout(client.answer_timeout().min(WAY_BACK_TIMEOUT));
+    let client = &client.with_timeout(client.answer_timeout().min(EXTRAS_TIMEOUT));
     let may_return = |it: &RegionStatus| {
         it.role == Role::Full && it.multi_region_key_count > 0 && !status.cut_off_regions.contains(&it.region)
     };

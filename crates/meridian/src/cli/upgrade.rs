@@ -1,5 +1,6 @@
 //! `meridian upgrade`: whether the cluster uses the latest format, and switching that on at the end of an upgrade.
 
+use super::certificates::former::warn_of_unrecorded;
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
 use super::status::version;
@@ -67,7 +68,11 @@ pub(crate) fn run(args: UpgradeArgs) -> anyhow::Result<()> {
         }),
         UpgradeCommand::Finish { without, yes } => {
             let without = without.iter().map(|region| client.known(region)).collect::<Result<Vec<_>, _>>()?;
-            runtime.block_on(finish(&client, &without, yes, args.output))
+            runtime.block_on(finish(&client, &without, yes, args.output))?;
+            if args.cluster.file().is_some() {
+                runtime.block_on(warn_of_unrecorded(&client));
+            }
+            Ok(())
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::output;
 use anyhow::Context as _;
-use kms_client::Client;
-use kms_client::members::{Revocation, revoke_former};
+use kms_client::members::{Revocation, revoke_former, unrevoked};
+use kms_client::{Client, ClientError};
 use kms_tls::{PeerIdentity, Presented};
 use kms_types::{ClusterId, RegionName, SerialNumber};
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ impl FormerCertificates {
                 }
             }
             Revocation::AwaitsVote(serials) => warn(&serials, "When that node's vote no longer counts"),
-            Revocation::AwaitsUpgrade(serials) => warn(&serials, "When the cluster's upgrade is finished"),
+            Revocation::AwaitsUpgrade(serials) => warn(&serials, "When a Region runs this version"),
         }
         Ok(true)
     }
@@ -74,6 +74,34 @@ pub(in crate::cli) fn warn_of_unknown(region: &RegionName) {
         "meridian: warning: the certificate of the former node of {region} is not known here, and stays valid. Revoke its \
          node.pem from offline storage with `meridian certificates revoke FILE`"
     ));
+}
+
+/// Warns of the certificates on record that no command has revoked. Only an administrator may read that record.
+pub(in crate::cli) async fn warn_of_unrevoked(client: &Client) {
+    match unrevoked(client).await {
+        Ok(found) => warn(&found.serials, "To end its access"),
+        Err(error) => warn_of_failure(&error),
+    }
+}
+
+/// Warns of the nodes that have left before nodes recorded their certificates.
+pub(in crate::cli) async fn warn_of_unrecorded(client: &Client) {
+    match unrevoked(client).await {
+        Ok(found) => {
+            for region in found.unrecorded {
+                output::note(format_args!(
+                    "meridian: warning: the cluster has no record of the certificate of a former node of {region}. Unless \
+                     `meridian operator list` shows it as revoked, it is still valid. Revoke its node.pem with `meridian \
+                     certificates revoke FILE`, or else replace the authority."
+                ));
+            }
+        }
+        Err(error) => warn_of_failure(&error),
+    }
+}
+
+fn warn_of_failure(error: &ClientError) {
+    output::note(format_args!("meridian: warning: the certificates of former nodes were not checked: {error}"));
 }
 
 fn warn(serials: &BTreeSet<SerialNumber>, when: &str) {

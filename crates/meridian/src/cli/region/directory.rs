@@ -21,7 +21,7 @@ use kms_core::control::{FileKind, RegionRole};
 use kms_core::orders::host_and_port;
 use kms_files::files;
 use kms_node::config::{self, Peer};
-use kms_tls::pki::Authority;
+use kms_tls::pki::{Authority, CA_CERTIFICATE};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -62,11 +62,26 @@ pub(super) fn authority(cluster_id: &ClusterId, base: &Path) -> anyhow::Result<A
         .context("the node needs a certificate; is the authority's key still in offline storage?")
 }
 
+/// Opens the authority without the certificates that no Region trusts. A copy from during a replacement still has the retired
+/// one, whose key may be stolen.
+async fn trusted_authority(client: &Client, members: &MemberList, base: &Path) -> anyhow::Result<Authority> {
+    let mut authority = authority(client.cluster_id(), base)?;
+    let trusted = kms_client::members::authorities(client, members).await?;
+    if authority.keep_only(&trusted)? > 0 {
+        output::note(format_args!(
+            "meridian: warning: {} has an authority that no Region trusts. The new node does not get it. Unless a replacement \
+             has just begun, remove it from that file.",
+            base.join("ca").join(CA_CERTIFICATE).display()
+        ));
+    }
+    Ok(authority)
+}
+
 impl Directory {
     /// Puts together the directory `path` for a node.
     ///
     /// # Errors
-    /// Fails when a file or the cluster's settings cannot be read, or only withdrawn secrets are here.
+    /// Fails when a file or the cluster's settings cannot be read, or only withdrawn secrets or a retired authority are here.
     pub(super) async fn prepare(
         (cluster_file, path): (&Path, PathBuf),
         client: &Client,
@@ -93,7 +108,7 @@ impl Directory {
             names: vec![host.to_owned()],
             cluster_file: cluster_file.to_owned(),
             partition: Partition::parse(&members.partition).unwrap_or_default(),
-            authority: authority(&cluster.cluster_id, base)?,
+            authority: trusted_authority(client, members, base).await?,
             principals: match node.role {
                 RegionRole::Witness => Zeroizing::new(config::NO_PRINCIPALS.to_owned()),
                 RegionRole::Full => {
