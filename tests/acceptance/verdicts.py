@@ -97,6 +97,24 @@ while True:
         except BotoCoreError:
             pass
 """
+# After a failed call it uses the other Region. Its argument says whether it repeats that call, or skips the record.
+SILENT_JOB = """
+import sys, boto3
+from botocore.config import Config
+from botocore.exceptions import BotoCoreError
+
+once = Config(retries={"total_max_attempts": 1})
+kms, other = (boto3.client("kms", region, config=once) for region in ("us-east-1", "eu-west-1"))
+for record in range(5):
+    try:
+        kms.generate_data_key(KeyId="alias/app", KeySpec="AES_256")
+    except BotoCoreError:
+        kms = other
+        if sys.argv[1] == "repeats":
+            kms.generate_data_key(KeyId="alias/app", KeySpec="AES_256")
+"""
+# The first step leaves time for a whole run without a fault.
+LATE_OUTAGE = 'after = "1s"\nstep = [{at = "3s", fault = "kill", for = "6s"}]'
 
 
 def commands_of_examples() -> dict[str, list[str]]:
@@ -170,11 +188,19 @@ def consumer(binary: Path, habit: str, verdict: str, finding: str) -> None:
     holds(finding in report["expectations"][1]["finding"], str(report["expectations"]))
 
 
+def silent_job(binary: Path, habit: str, verdict: str) -> None:
+    shell = Shell(binary, {"mine.toml": LATE_OUTAGE, "job.py": SILENT_JOB})
+    report = shell.judge("mine.toml", "--repeat", "--", "python", "job.py", habit)
+    equal(report["verdict"], verdict, str(report["expectations"]))
+
+
 def checks(binary: Path) -> dict[str, Callable[[], None]]:
     found = {
         "the README's first command": partial(first_command_of_readme, binary),
         "a restart of the service": partial(restart, binary, "service.py", "Passed"),
         "a restart empties the cache": partial(restart, binary, "cache.py", "Failed"),
+        "a job that repeats a failed call": partial(silent_job, binary, "repeats", "Passed"),
+        "a job that skips a record in silence": partial(silent_job, binary, "skips", "Not proven"),
     }
     for habit, verdict, finding in [
         ("expects an answer", "Failed", "It lost 1 of"),

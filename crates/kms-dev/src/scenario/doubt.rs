@@ -25,6 +25,8 @@ pub(super) enum Doubt {
     OtherCall,
     /// The program has had this call's answer at another time, or has got a data key before.
     Cache,
+    /// A run of a job has exited with code 0, but had fewer successes of this use than a run without a fault.
+    LessWork,
 }
 
 impl Doubt {
@@ -39,6 +41,9 @@ impl Doubt {
             }
             Self::Cache => "The program may work from a cache, and only refresh it or check the Region's health.",
             Self::OtherCall => "Later calls have succeeded, which may be repetitions with other content.",
+            Self::LessWork => {
+                "A run had fewer successful calls than one without a fault. It may have skipped a record, or had less work."
+            }
         }
     }
 }
@@ -57,6 +62,11 @@ pub(super) struct Successes<'a> {
     first_data_keys: BTreeMap<u32, Duration>,
     /// The most successes of a run in which no call has failed.
     of_undisturbed_run: Option<usize>,
+    /// The successes of each use in each run, and the most in a run in which no call has failed.
+    of_uses: BTreeMap<(u32, ResolvedUse<'a>), usize>,
+    of_undisturbed_uses: BTreeMap<ResolvedUse<'a>, usize>,
+    /// The runs that the scenario has stopped before their end.
+    stopped: BTreeSet<u32>,
 }
 
 impl<'a> Successes<'a> {
@@ -70,9 +80,13 @@ impl<'a> Successes<'a> {
             of_runs: BTreeMap::new(),
             first_data_keys: BTreeMap::new(),
             of_undisturbed_run: None,
+            of_uses: BTreeMap::new(),
+            of_undisturbed_uses: BTreeMap::new(),
+            stopped: (1..).zip(&seen.exits).filter(|(_, exit)| exit.is_stopped).map(|(run, _)| run).collect(),
         };
         for call in calls {
             let usage = resolved_use(call, all.catalogue);
+            *all.of_uses.entry((call.run, usage.clone())).or_default() += 1;
             all.identical.entry((call.run, usage, call.digest)).or_default().push(call);
             all.of_runs.entry(call.run).or_default().push(call);
             if call.usage.operation.starts_with("GenerateDataKey") || opens_stored_data(call) {
@@ -84,6 +98,10 @@ impl<'a> Successes<'a> {
             seen.of_program().filter(|call| call.has_failed()).map(|call| call.run).collect();
         let undisturbed = all.of_runs.keys().filter(|run| !disturbed.contains(run));
         all.of_undisturbed_run = undisturbed.map(|run| all.count(*run)).max();
+        for ((_, usage), count) in all.of_uses.iter().filter(|((run, _), _)| !disturbed.contains(run)) {
+            let most = all.of_undisturbed_uses.entry(usage.clone()).or_default();
+            *most = (*most).max(*count);
+        }
         all
     }
 
@@ -131,8 +149,22 @@ impl<'a> Successes<'a> {
             Doubt::IdenticalCall => true,
             Doubt::OtherRegion => is_in_time,
             Doubt::OtherCall => is_in_time && has_done_all,
-            Doubt::Cache => false,
+            Doubt::Cache | Doubt::LessWork => false,
         }
+    }
+
+    /// Returns whether a job's run has done less of a request's work than a run without a fault. Another record's success
+    /// looks like a recovery, so only that count shows a skipped record. A call that describes or lists is a health check.
+    pub(super) fn has_less_work(&self, request: &Request<'a>) -> bool {
+        let first = request.first;
+        let is_check = ["Describe", "List"].iter().any(|verb| first.usage.operation.starts_with(verb));
+        if is_check || self.stopped.contains(&first.run) {
+            return false;
+        }
+
+        let usage = resolved_use(first, self.catalogue);
+        let usual = self.of_undisturbed_uses.get(&usage).copied().unwrap_or_default();
+        self.of_uses.get(&(first.run, usage)).copied().unwrap_or_default() < usual
     }
 }
 

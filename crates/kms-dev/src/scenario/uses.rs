@@ -31,7 +31,10 @@ pub(super) struct UseFigures {
     pub(super) lost: usize,
     /// Further requests that were not served in time, but which the program may not have needed.
     pub(super) doubtful: usize,
-    /// The most frequent harmless reading of those.
+    /// How many of those a job's exit code does not settle.
+    #[serde(skip)]
+    pub(super) unsettled: usize,
+    /// The most frequent harmless reading of the doubtful requests.
     pub(super) doubt: Option<Doubt>,
     /// Requests with a refusal that the program also gets without a fault.
     pub(super) expected_refusals: usize,
@@ -154,6 +157,10 @@ fn add_up<'a>(
         let mut doubt = if is_served { Some(Doubt::IdenticalCall) } else { successes.doubt(request, limit) };
         if seen.mode != Mode::Service {
             doubt = doubt.filter(|doubt| successes.show_recovery(*doubt, request, limit));
+            if doubt.is_some() && successes.has_less_work(request) {
+                doubt = Some(Doubt::LessWork);
+                figures.unsettled += 1;
+            }
         }
         match doubt {
             Some(doubt) => *doubts.entry(doubt).or_default() += 1,

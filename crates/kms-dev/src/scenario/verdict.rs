@@ -1,5 +1,6 @@
 //! Judges a program by its requests or its probe, and by its exit codes. It has no effects.
 
+use super::doubt::Doubt;
 use super::observed::{Exit, Observed, Probed, Return};
 use super::uses::{self, UseFigures};
 use super::{Expect, Mode, Scenario, evidence};
@@ -50,6 +51,10 @@ pub(super) fn doubtful(uses: &[UseFigures]) -> usize {
     uses.iter().map(|usage| usage.doubtful).sum()
 }
 
+fn unsettled(uses: &[UseFigures]) -> usize {
+    uses.iter().map(|usage| usage.unsettled).sum()
+}
+
 /// Returns the expectation that each of these is served in time.
 fn served_in_time(what: &str, expect: &Expect) -> String {
     let promise = format!("Every {what} is served within {}", in_words(expect.longest_gap));
@@ -65,12 +70,16 @@ fn judge_requests(scenario: &Scenario, seen: &Observed, uses: &[UseFigures], sta
     }
 
     let lost = lost(uses);
-    let doubtful = if seen.mode == Mode::Service { doubtful(uses) } else { 0 };
+    let doubtful = if seen.mode == Mode::Service { doubtful(uses) } else { unsettled(uses) };
     let finding = format!("It lost {} of {}.", uses::range_in_words(lost, doubtful), counted(requests, "request"));
     if lost > allowed {
         return Promise::judged(promise, false, finding);
     }
 
+    if lost + unsettled(uses) > allowed {
+        let advice = "Give every run the same work, and let it repeat a failed call. Or judge it with --probe.";
+        return Promise::not_tried(promise, format!("{finding} {} {advice}", Doubt::LessWork.reading()));
+    }
     if lost + doubtful > allowed
         && let Some(doubt) = uses.iter().find_map(|usage| usage.doubt)
     {
@@ -163,7 +172,7 @@ fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures], stall: Optio
             notes.push(format!("{stall} Only the probe is judged, so check that it covers this work."));
         }
     } else {
-        if seen.mode != Mode::Service && doubtful(uses) > 0 && lost(uses) == 0 {
+        if seen.mode != Mode::Service && doubtful(uses) > 0 && lost(uses) + unsettled(uses) == 0 {
             let requests = counted(doubtful(uses), "request");
             notes.push(format!(
                 "The calls leave {requests} in doubt, so the exit code decides. Check that the program exits with an error if it \

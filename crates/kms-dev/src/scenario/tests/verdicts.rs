@@ -210,6 +210,25 @@ fn a_job_with_a_failed_call_must_be_served_as_often_as_one_without() {
 }
 
 #[test]
+fn a_job_that_skips_a_record_and_fails_over_for_the_next_one_does_not_pass() {
+    let of_second_run = |calls: &[Call]| {
+        let second = calls.iter().map(|call| Call { run: 2, ..call.clone() });
+        verdict_of_job(&second.chain([ok(US, 100, 1)]).collect::<Vec<_>>())
+    };
+    assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(EU, 3_010, 3)]), "not tried");
+    assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(EU, 3_010, 3), ok(EU, 3_020, 4)]), "kept");
+
+    // Requests for data keys are all alike, so the next record's looks like a repetition.
+    let data_key = |call| Call { has_own_data: false, ..call };
+    assert_eq!(of_second_run(&[failed(US, 3_000, 0), ok(EU, 3_010, 0)].map(data_key)), "not tried");
+    assert_eq!(of_second_run(&[failed(US, 3_000, 0), ok(EU, 3_010, 0), ok(EU, 3_020, 0)].map(data_key)), "kept");
+
+    let check = |call| Call { usage: usage("user/orders", "alias/app", "DescribeKey"), ..call };
+    let checked = [check(failed(US, 3_000, 9)), ok(EU, 3_010, 2)].map(|call| Call { run: 2, ..call });
+    assert_eq!(verdict_of_job(&[&checked[..], &[check(ok(US, 100, 9))]].concat()), "kept");
+}
+
+#[test]
 fn a_steady_use_that_falls_silent_or_collapses_proves_nothing() {
     let before = work(US, (200..2_000).step_by(200));
     let finding =
