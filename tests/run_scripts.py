@@ -62,7 +62,7 @@ SCRIPTS = {
     "acceptance.applications": ["MERIDIAN"],
     # Runs docs/chaos.md, and programs against the built-in scenarios.
     "acceptance.scenarios": ["MERIDIAN"],
-    # Runs the recipes of docs/emulators.md, and the pytest plugin.
+    # Runs the recipes of docs/emulators.md and docs/pytest.md, and the pytest plugin.
     "acceptance.emulators": ["MERIDIAN"],
     # Runs unchanged clients behind `meridian agent`, against an installed cluster that loses a Region.
     "acceptance.agent": ["MERIDIAN"],

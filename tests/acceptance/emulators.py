@@ -1,4 +1,4 @@
-"""Runs the recipes of `docs/emulators.md`, the pytest plugin, and `meridian dev` in set-ups made for other emulators.
+"""Runs the recipes of `PAGES`, the pytest plugin, and `meridian dev` in set-ups made for other emulators.
 
 Usage: `python -m acceptance.emulators MERIDIAN`.
 """
@@ -17,7 +17,7 @@ from harness.checks import claim, equal, eventually, fail, holds, run
 from harness.page import blocks
 from harness.scenario import ROOT, RUN_SECONDS, Shell
 
-PAGE = ROOT / "docs" / "emulators.md"
+PAGES = [ROOT / "docs" / name for name in ("dev.md", "emulators.md", "pytest.md", "seeds.md")]
 DEV = "meridian dev --regions us-east-1"
 FILES = {
     "short.toml": 'after = "1s"\nstep = [{at = "0s", fault = "delay", ms = 1, for = "1s"}]',
@@ -76,8 +76,12 @@ def test_outage(meridian, real, error):
 }
 
 
+def blocks_of_pages(*languages: str) -> list[str]:
+    return [text for page in PAGES for language in languages for text in blocks(page, language)]
+
+
 def new_shell() -> Shell:
-    of_page = [text for language in ("python", "toml", "bash") for text in blocks(PAGE, language)]
+    of_page = blocks_of_pages("python", "toml", "bash")
     shell = Shell(BINARY, FILES | {text.split()[1]: text for text in of_page if text.startswith("# ")})
     for name in ("AWS_PROFILE", "AWS_ENDPOINT_URL_KMS", "AWS_SESSION_TOKEN", "AWS_SECURITY_TOKEN", "http_proxy"):
         del shell.environment[name]
@@ -100,7 +104,7 @@ def shows(shell: Shell, script: str, *texts: str, code: int = 0) -> str:
 
 
 def recipe(word: str) -> str:
-    (block,) = [text for text in blocks(PAGE, "bash") if word in text]
+    (block,) = [text for text in blocks_of_pages("bash") if word in text]
     return block
 
 

@@ -18,14 +18,13 @@ from harness.page import blocks, follow, sections
 from harness.scenario import ROOT, RUN_SECONDS, Shell, side_by_side
 
 PAGE = ROOT / "docs" / "chaos.md"
-EMULATORS = ROOT / "docs" / "emulators.md"
+DEV = ROOT / "docs" / "dev.md"
+SEEDS = ROOT / "docs" / "seeds.md"
 SLEEPER = "import boto3, time; boto3.client('kms').list_keys(); time.sleep(600)"
 
 
 def with_files_of_page() -> Shell:
-    files = {
-        text.split()[1]: text for text in blocks(PAGE, "python") + blocks(PAGE, "toml") + blocks(EMULATORS, "toml")
-    }
+    files = {text.split()[1]: text for text in blocks(PAGE, "python") + blocks(PAGE, "toml") + blocks(SEEDS, "toml")}
     return Shell(BINARY, files | {"failover.py": blocks(ROOT / "docs" / "applications.md", "python")[0]})
 
 
@@ -68,7 +67,8 @@ def the_pages_hold_and_only_a_program_that_loses_nothing_passes() -> None:
             "plain boto3 in region-outage": plain_program_fails_the_outage,
             "a program that sleeps": sleeping_program_is_not_proven,
             **{f"the section {name}": partial(section_as_printed, PAGE, name) for name in sections(PAGE)},
-            **{f"the section {name}": partial(section_as_printed, EMULATORS, name) for name in sections(EMULATORS)},
+            **{f"the section {name}": partial(section_as_printed, DEV, name) for name in sections(DEV)},
+            **{f"the section {name}": partial(section_as_printed, SEEDS, name) for name in sections(SEEDS)},
             **verdicts.checks(BINARY),
         }
     )

@@ -62,7 +62,7 @@ def it_takes_the_user_from_pip_install_to_a_verdict() -> None:
 def faults_end_with_their_test_and_a_mistake_in_the_seed_is_shown() -> None:
     (HOME / "own").mkdir()
     (HOME / "own/test_own.py").write_text(LEAVES_FAULTS)
-    (HOME / "own/test_page.py").write_text(page.blocks(ROOT / "docs/emulators.md", "python")[0])
+    (HOME / "own/test_page.py").write_text(page.blocks(ROOT / "docs/pytest.md", "python")[0])
     for options in ["", "--tls --agent"]:
         command = ["pytest", "-o", f"meridian_options={options}"]
         holds("3 passed" in call(*command, cwd=HOME / "own", env=ENVIRONMENT | {"AWS_PROFILE": "absent"}), options)
