@@ -89,7 +89,7 @@ step_readiness() {
   for seed in 2 3 4; do python -m acceptance.readiness_company "$TARGET/release/meridian" "$seed"; done
 }
 
-# Measures multi-Region keys beside puts in Debian's etcd, for docs/performance.md. Takes 2 min.
+# Measures multi-Region keys beside puts in Debian's etcd. Takes 2 min.
 # Run it after a change of how keys are created, rotated, moved or stored.
 step_etcd() {
   debian_tool etcd-server

@@ -211,6 +211,9 @@ async fn a_replica_that_has_left_with_its_region_returns_only_on_request() {
     assert_eq!(lost.ended(EU).code(), Some(64));
     std::fs::remove_dir_all(lost.data_dir(EU)).unwrap();
     lost.add(EU).await;
+    assert!(lost.stop(EU).success());
+    lost.serve_http();
+    lost.start_again(EU).await;
     drop(folder.restore(&lost, &["--to", EU, "--yes"]).await.done());
     keys::replicate(&lost.kms(US), &lost.kms(EU), replicated_again).await;
     lost.until_settled().await;
