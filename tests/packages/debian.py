@@ -33,9 +33,9 @@ CLUSTER = "--cluster prod/cluster.toml"
 CHECK = "meridian node --config /etc/meridian/node.toml --check"
 # The first line of a block, with whether it is for the Regions' machines, and the user.
 PLACES = {
-    "# On the administrator's machine, as root": (False, "root"),
-    "# On each Region's machine, as root": (True, "root"),
-    "# On that Region's machine, as root": (True, "root"),
+    "# On the machine of the administrator, as root": (False, "root"),
+    "# On the machine of each Region, as root": (True, "root"),
+    "# On the machine of that Region, as root": (True, "root"),
 }
 # The blocks that do not run, by heading and position below it.
 NOT_RUN = {
