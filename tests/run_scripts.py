@@ -48,7 +48,7 @@ SCRIPTS = {
     "acceptance.attested_calls": ["MERIDIAN"],
     # Runs the commands of docs/s3.md with SeaweedFS and rclone.
     "clients.encrypted_buckets": ["MERIDIAN"],
-    # Runs the README's tour, docs/accounts.md and the runbooks, each with a cluster of its own.
+    # Runs the README, docs/accounts.md and the runbooks, each with a cluster of its own.
     "acceptance.runbooks": ["MERIDIAN"],
     # Checks the dashboard and alert rules in deploy/ with promtool.
     "acceptance.operations_files": ["MERIDIAN"],

@@ -19,7 +19,7 @@ RUNBOOKS = ("members.md", "outages.md", "drills.md", "backups.md", "lost-disk.md
 PORT = 8700
 # Far more than the commands of a page need, also on a busy machine.
 PAGE_SECONDS = 300
-# A script can kill the primary Region before the replica is ready. A reader takes longer, so the README does not wait.
+# A script can kill the primary Region before the replica is ready. A reader takes longer, so the page does not wait.
 AWAIT_REPLICA = """
 meridian() {
   if [ "$1 $2" = "chaos kill" ]; then
@@ -30,21 +30,27 @@ meridian() {
 """
 
 
+def follow_on(cluster: Cluster, page: Path, section: str | None, prelude: str = "") -> None:
+    print(f"   {page.name}", flush=True)
+    tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
+    work = cluster.work.name
+    Path(work, "prelude.sh").write_text(prelude)
+    environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work, "BASH_ENV": "prelude.sh"}
+    follow(page, work, environment, PAGE_SECONDS, section, talkative=True)
+
+
 def follow_on_new_cluster(page: Path, section: str | None = None, prelude: str = "") -> Cluster:
     """Follows a page. Returns the stopped cluster, whose data stays as long as that object."""
-    print(f"   {page.name}", flush=True)
     with Cluster(BINARY, base=PORT) as cluster:
-        tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
-        work = cluster.work.name
-        Path(work, "prelude.sh").write_text(prelude)
-        environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work, "BASH_ENV": "prelude.sh"}
-        follow(page, work, environment, PAGE_SECONDS, section, talkative=True)
+        follow_on(cluster, page, section, prelude)
     return cluster
 
 
 @claim
-def the_tour_of_the_readme_prints_what_it_shows() -> None:
-    follow_on_new_cluster(ROOT / "README.md", "Tour", AWAIT_REPLICA)
+def the_readme_prints_what_it_shows_beside_the_demo() -> None:
+    with Cluster(BINARY, "--demo", base=PORT) as cluster:
+        for section in ("Run three Regions", "Drill a failover with the promote RPC"):
+            follow_on(cluster, ROOT / "README.md", section)
 
 
 @claim

@@ -64,7 +64,7 @@ def the_pages_hold_and_only_a_program_that_loses_nothing_passes() -> None:
     side_by_side(
         {
             "the recipe": partial(passes_every_scenario, "--", "python", "app.py"),
-            "the README": partial(section_as_printed, readme, "Does your program survive the loss of a Region?"),
+            "the README": partial(section_as_printed, readme, "Chaos-test an outage"),
             "the AWS CLI behind the agent": partial(section_as_printed, APPLICATIONS, "Try the agent"),
             "plain boto3 in region-outage": plain_program_fails_the_outage,
             "a program that sleeps": sleeping_program_is_not_proven,

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from harness.checks import equal, holds
-from harness.page import blocks
+from harness.page import blocks, steps
 from harness.scenario import ROOT, Shell
 
-# The README's own command uses port 8000 meanwhile.
+# The examples' own port stays free for the commands of pages.
 PORTS = itertools.count(8001)
 RESTART = """step = [{at = "1s", fault = "fail", for = "9s"}, {at = "2s", action = "restart"}]
 after = "1s"
@@ -147,7 +147,7 @@ def example(binary: Path, name: str, is_flawed: bool) -> None:
 
 
 def first_command_of_readme(binary: Path) -> None:
-    line = blocks(ROOT / "README.md", "sh")[0].splitlines()[1]
+    line = steps(ROOT / "README.md", "Chaos-test an outage")[0].command
     agrees(Shell(binary).judge(*shlex.split(line)[3:]), is_flawed=False)
 
 
