@@ -26,7 +26,7 @@ use crate::{Client, ClientError, ErrorKind, Result, Role, keys};
 use futures::FutureExt as _;
 use futures::future::join_all;
 use kms_audit::{CallOutcome, CallerName, ReadLine, RecordedCall};
-use kms_types::RegionName;
+use kms_types::{RegionName, Timestamp};
 use logs::Logs;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,6 +52,8 @@ pub struct Question {
     pub to: Vec<RegionName>,
     /// How far back calls are read.
     pub since: Duration,
+    /// The time from which calls are read, in place of `since`.
+    pub from: Option<Timestamp>,
     /// Only the uses of the key with this ID, ARN or alias.
     pub key: Option<String>,
     /// Only the uses of the principal with this ARN or name.
@@ -66,7 +68,7 @@ pub struct Question {
 /// Fails when no Region answers, or the question contradicts itself.
 pub async fn forecast(client: &Client, question: &Question) -> Result<Forecast> {
     let survey = Survey::take(client, question).await?;
-    let mut forecast = survey.forecast(question.since).boxed().await;
+    let mut forecast = survey.forecast(survey.period()).boxed().await;
     survey.add_sightings(&mut forecast).boxed().await;
     aliases::add_listed(&survey.logs, &mut forecast).boxed().await;
     add_commands(client, &mut forecast, REPAIRS_TIMEOUT).boxed().await;
@@ -85,12 +87,13 @@ pub async fn forecast_within(client: &Client, question: &Question, limit: Durati
     let mut survey = timeout_at(deadline, Survey::take(client, question)).await.map_err(|_elapsed| late())??;
     timeout_at(deadline, survey.find_last_records()).await.map_err(|_elapsed| late())?;
 
-    let shorter = [10, 600].map(Duration::from_secs).into_iter().filter(|period| *period < question.since);
+    let whole = survey.period();
+    let shorter = [10, 600].map(Duration::from_secs).into_iter().filter(|period| *period < whole);
     let mut longest = None;
-    for period in shorter.chain([question.since]) {
+    for period in shorter.chain([whole]) {
         let Ok(forecast) = timeout_at(deadline, survey.forecast(period).boxed()).await else { break };
         // A short period without uses says nothing about the longer one.
-        if period == question.since || !forecast.uses.is_empty() {
+        if period == whole || !forecast.uses.is_empty() {
             longest = Some(forecast);
         }
     }
@@ -138,6 +141,11 @@ impl<'a> Survey<'a> {
 
         let now_ms = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
         Ok(Self { question, logs, key_names, now_ms, last_records_ms: BTreeMap::new() })
+    }
+
+    /// Returns how far back calls are read.
+    fn period(&self) -> Duration {
+        self.question.from.map_or(self.question.since, |from| Timestamp::from_millis(self.now_ms).since(from))
     }
 
     /// Returns the Regions whose loss is asked about.
