@@ -35,6 +35,7 @@ mod runtime;
 mod signals;
 mod signed;
 mod status;
+mod time;
 mod upgrade;
 
 #[cfg(test)]

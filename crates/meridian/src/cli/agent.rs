@@ -5,10 +5,10 @@ mod status;
 
 pub(super) use environment::sources;
 
-use super::cluster::length_of_time;
 use super::node::logged;
 use super::program::Hangup;
 use super::signals;
+use super::time;
 use crate::exit::{ExitOfProgram, Failure};
 use clap::{Args, Subcommand};
 use futures::FutureExt as _;
@@ -20,11 +20,14 @@ use kms_types::RegionName;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 const USUAL_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8760);
+/// The bounds of `--patience`.
+const PATIENCE: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(10);
 /// Threads for name lookups and files.
 const LOOKUPS_MAX: usize = 16;
 /// How long the end of the process waits for a name lookup that hangs.
@@ -69,7 +72,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// How long a Region may be silent before the next one is asked. Keep it above three round trips [default: 800ms].
-    #[arg(long, value_name = "TIME", value_parser = patience)]
+    #[arg(long, value_name = "DURATION", value_parser = time::within(PATIENCE))]
     patience: Option<Duration>,
     /// Send only the PROGRAM's calls for KMS to the agent, and those for STS if its credentials are a role's. Its other
     /// services keep their endpoints.
@@ -156,9 +159,4 @@ impl AgentArgs {
         let usual = if self.program.is_empty() { USUAL_ADDRESS } else { SocketAddr::new(USUAL_ADDRESS.ip(), 0) };
         Config { listen: self.listen.unwrap_or(usual), sources, patience: self.patience.unwrap_or(kms_agent::PATIENCE) }
     }
-}
-
-fn patience(text: &str) -> Result<Duration, String> {
-    let allowed = Duration::from_millis(100)..=Duration::from_secs(10);
-    Some(length_of_time(text)?).filter(|time| allowed.contains(time)).ok_or_else(|| "must be 100ms to 10s".to_owned())
 }

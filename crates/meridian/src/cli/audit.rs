@@ -108,6 +108,7 @@ enum AuditCommand {
     /// Show records by key, caller, operation, time and outcome, oldest first.
     #[command(after_help = "Examples:
   meridian audit search --principal orders --from 2026-11-28T09:00:00Z --cluster prod
+  meridian audit search --outcome denied --from 2h --cluster prod
   meridian audit search --operation ScheduleKeyDeletion --cluster prod")]
     Search {
         /// Most records of each Region. Default 1000, with --cloudtrail all.

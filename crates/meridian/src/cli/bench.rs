@@ -7,8 +7,9 @@ mod load;
 mod node;
 mod report;
 
-use super::cluster::{length_of_time, none_running, principal_files};
+use super::cluster::{none_running, principal_files};
 use super::signals;
+use super::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use baseline::Baselines;
@@ -76,7 +77,7 @@ pub(crate) struct BenchArgs {
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=10_000_000))]
     rate: Option<u32>,
     /// Time under load for each server.
-    #[arg(long, value_name = "TIME", default_value = "6s", value_parser = length_of_time)]
+    #[arg(long, value_name = "DURATION", default_value = "6s", value_parser = time::positive)]
     duration: Duration,
     /// Client certificate for gRPC: NAME.pem, with NAME-key.pem beside it.
     #[arg(long, value_name = "FILE")]

@@ -5,6 +5,7 @@ mod verdict;
 
 use super::cluster;
 use super::confirm::confirm;
+use super::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use anyhow::Context as _;
@@ -12,7 +13,7 @@ use clap::{Args, Subcommand};
 use kms_dev::chaos_socket::{self, ChaosReply, ChaosRequest};
 use kms_dev::ports::default_base;
 use kms_dev::traffic::{CallFault, DELAY_MS_MAX, Effect, InjectedError, parse_operation, parse_share};
-use kms_dev::{fault_length, groups_of, runtime_file};
+use kms_dev::{FAULT_LENGTH_MAX, groups_of, runtime_file};
 use kms_drill::verdict::{millis, seconds};
 use std::time::Duration;
 
@@ -28,8 +29,8 @@ Examples:
   meridian chaos destroy-disk us-east-1             it starts empty and restores itself
   meridian chaos isolate eu-west-1                  disconnect it from all other Regions
   meridian chaos partition 'us-east-1,eu-west-1|ap-southeast-1'
-  meridian chaos latency 80                         every answer between Regions takes 160 ms more
-  meridian chaos latency 0 --between us-east-1 eu-west-1
+  meridian chaos latency 80ms                       every answer between Regions takes 160 ms more
+  meridian chaos latency 0ms --between us-east-1 eu-west-1
   meridian chaos bandwidth 300                      300 KiB per second in each direction
   meridian chaos reset                              end every fault, and start dead Regions
 
@@ -63,7 +64,7 @@ enum ChaosCommand {
 #[derive(Debug, Args)]
 struct Length {
     /// End the fault after this time, such as 30s. The command returns at once.
-    #[arg(long = "for", value_name = "TIME", value_parser = fault_length)]
+    #[arg(long = "for", value_name = "DURATION", value_parser = time::within(Duration::from_millis(1)..=FAULT_LENGTH_MAX))]
     length: Option<Duration>,
 }
 
@@ -140,8 +141,8 @@ enum Request {
     Delay {
         #[command(flatten)]
         calls: Calls,
-        /// Milliseconds that each call takes longer.
-        #[arg(value_parser = clap::value_parser!(u64).range(1..=DELAY_MS_MAX))]
+        /// How much longer each call takes, such as 2s. A bare number means milliseconds.
+        #[arg(value_name = "DURATION", value_parser = time::whole(time::MILLISECONDS, 1..=DELAY_MS_MAX))]
         ms: u64,
     },
     /// Answer calls to a Region with ThrottlingException.
@@ -164,8 +165,8 @@ enum Request {
     Reset,
     /// Set the one-way latency between Regions.
     Latency {
-        /// One-way latency in milliseconds.
-        #[arg(value_parser = clap::value_parser!(u64).range(0..=10_000))]
+        /// One-way latency, such as 80ms. A bare number means milliseconds.
+        #[arg(value_name = "DURATION", value_parser = time::whole(time::MILLISECONDS, 0..=10_000_u64))]
         ms: u64,
         /// Only between these two Regions.
         #[arg(long, num_args = 2, value_names = ["A", "B"])]

@@ -1,5 +1,6 @@
 //! Finding the cluster that a command is about: a development cluster by its port, or any other by its cluster file.
 
+use super::time;
 use crate::exit::Failure;
 use crate::output;
 use clap::builder::{PathBufValueParser, TypedValueParser as _};
@@ -9,7 +10,6 @@ use kms_client::cluster::file_at;
 use kms_client::{Client, Cluster};
 use kms_dev::ports::default_base;
 use kms_dev::runtime_file;
-use kms_node::config::parse_duration;
 use kms_tls::TlsFiles;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -35,14 +35,8 @@ pub(crate) struct ClusterArgs {
     cluster: Option<PathBuf>,
     /// Longest time that the command waits for the cluster, such as 500ms, 30s or 2m [default: 10s for an answer, 30s
     /// for a change or for the first Region that answers].
-    #[arg(long, value_name = "TIME", global = true, value_parser = length_of_time)]
+    #[arg(long, value_name = "DURATION", global = true, value_parser = time::positive)]
     timeout: Option<Duration>,
-}
-
-/// Parses an option's length of time, which must not be zero.
-pub(super) fn length_of_time(text: &str) -> Result<Duration, String> {
-    let time = parse_duration(text).filter(|time| !time.is_zero());
-    time.ok_or_else(|| "must be a length of time such as 500ms, 30s or 2m".to_owned())
 }
 
 impl ClusterArgs {

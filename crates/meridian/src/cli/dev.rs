@@ -4,6 +4,7 @@ mod banner;
 
 use super::program::Hangup;
 use super::region::accept_copied_cluster;
+use super::time;
 use super::{console, signals};
 use crate::exit::{ExitOfProgram, Failure};
 use crate::output;
@@ -15,14 +16,13 @@ use kms_dev::ports::{DEFAULT_BASE, REGIONS_MAX, default_base};
 use kms_dev::runtime_file::{self, RuntimeFile};
 use kms_dev::seed::Seed;
 use kms_dev::{DevOptions, Owner, Running, demo, guard};
-use kms_node::config::{
-    IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, parse_duration, parse_quota,
-};
+use kms_node::config::{IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, parse_quota};
 use kms_node::{hardening, logging};
 use kms_types::{DayLength, RegionName};
 use std::ffi::OsString;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -77,14 +77,15 @@ pub(crate) struct DevArgs {
     /// The Regions, at most nine [default: us-east-1,eu-west-1,ap-southeast-1, or those of the cluster in --data-dir].
     #[arg(long, value_delimiter = ',', value_name = "A,B,C", value_parser = region)]
     regions: Vec<RegionName>,
-    /// One-way latency between Regions in milliseconds: an answer from another Region takes twice as long.
-    #[arg(long, value_name = "MS", default_value_t = 0, value_parser = clap::value_parser!(u64).range(0..=10_000))]
+    /// One-way latency between Regions, such as 50ms: an answer from another Region takes twice as long. A bare number
+    /// means milliseconds.
+    #[arg(long, value_name = "DURATION", default_value = "0ms", value_parser = time::whole(time::MILLISECONDS, 0..=10_000_u64))]
     latency: u64,
     /// How long a day of waiting and rotation periods lasts: 1s, 250ms, 24h [default: 24h].
-    #[arg(long, value_name = "LENGTH", value_parser = day_length)]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(DayLength::MIN, text))]
     day_length: Option<String>,
     /// How long a disconnected Region accepts users and access keys of the directory: 10s, 1h [default: 1h].
-    #[arg(long, value_name = "LENGTH", value_parser = identity_lease)]
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(IDENTITY_LEASE_MIN, text))]
     identity_lease: Option<String>,
     /// Quota of every Region instead of AWS's: keys_per_account, aliases_per_key, grants_per_key or
     /// on_demand_rotations_per_key. May be repeated.
@@ -329,18 +330,7 @@ fn otlp_endpoint(value: &str) -> Result<String, String> {
     is_one.ok_or_else(|| "not an address such as http://127.0.0.1:4317".to_owned())
 }
 
-fn identity_lease(value: &str) -> Result<String, String> {
-    match parse_duration(value) {
-        Some(lease) if lease >= IDENTITY_LEASE_MIN => Ok(value.to_owned()),
-        Some(_) => Err("must be 1s or more".to_owned()),
-        None => Err("not a length of time such as 1h, 90s or 10s".to_owned()),
-    }
-}
-
-fn day_length(value: &str) -> Result<String, String> {
-    match parse_duration(value) {
-        Some(length) if length >= DayLength::MIN => Ok(value.to_owned()),
-        Some(_) => Err("must be 10ms or more".to_owned()),
-        None => Err("not a length of time such as 24h, 1s or 250ms".to_owned()),
-    }
+/// Checks a duration for `node.toml`, which gets it as it was written.
+fn setting(least: Duration, text: &str) -> Result<String, String> {
+    time::at_least(least, text).map(|_| text.to_owned())
 }

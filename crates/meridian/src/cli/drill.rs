@@ -9,6 +9,7 @@ pub(super) use verify::for_console as check_for_console;
 use super::cluster::{ClusterArgs, principal_files};
 use super::confirm::confirm;
 use super::signals;
+use super::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand, ValueEnum};
@@ -18,7 +19,6 @@ use kms_console::DRILL_CHART;
 use kms_dev::{backups, runtime_file};
 use kms_drill::journal::Watcher;
 use kms_drill::{Asked, Backup, Drill, Scope};
-use kms_node::config::parse_duration;
 use kms_types::RegionName;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -69,8 +69,8 @@ enum DrillCommand {
         /// How the Region is lost.
         #[arg(long, value_enum, default_value_t)]
         cut: Cut,
-        /// Keep the Region lost for at least this long, up to 60m, so that applications and alerts react.
-        #[arg(long, value_name = "TIME", default_value = "0s", value_parser = hold)]
+        /// Keep the Region lost for at least this long, up to 1h, so that applications and alerts react.
+        #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = time::within(Duration::ZERO..=HOLD_MAX))]
         hold: Duration,
         /// Do not rotate the key.
         #[arg(long)]
@@ -92,7 +92,7 @@ enum DrillCommand {
         #[arg(long, value_name = "REGION")]
         region: String,
         /// The Region's backup folder, as this machine sees it, for `meridian restore` [default: the Region restores itself].
-        #[arg(long, value_name = "FOLDER", requires = "identity")]
+        #[arg(long, value_name = "DIR", requires = "identity")]
         backup: Option<PathBuf>,
         /// File with the private key of the folder's recipient.
         #[arg(long, value_name = "FILE", requires = "backup")]
@@ -120,19 +120,19 @@ struct Settings {
     #[arg(long, value_name = "KEY")]
     key: String,
     /// Longest time for the recovery. If it takes longer, a promise is broken.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = length)]
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = time::duration)]
     within: Duration,
     /// Time under load before anything happens.
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = length)]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = time::duration)]
     measure: Duration,
     /// Callers that use the key over gRPC, in each Region that holds it. Each makes up to 50 calls per second.
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
     callers: u32,
     /// Longest wait for each step that an operator takes.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = length)]
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = time::duration)]
     patience: Duration,
     /// How long before the outage a principal's call counts as a use of the lost Region.
-    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = length)]
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = time::duration)]
     look_back: Duration,
     /// URL at which applications call a Region's AWS API; repeat per Region [default: the one that the Region reports].
     #[arg(long = "endpoint", value_name = "REGION=URL", value_parser = endpoint)]
@@ -179,14 +179,6 @@ enum Cut {
     Isolate,
     /// Its process is frozen (SIGSTOP). It accepts connections and never answers.
     Pause,
-}
-
-fn length(text: &str) -> Result<Duration, String> {
-    parse_duration(text).ok_or_else(|| "must be a length of time such as 500ms, 30s or 2m".to_owned())
-}
-
-fn hold(text: &str) -> Result<Duration, String> {
-    length(text).and_then(|time| if time <= HOLD_MAX { Ok(time) } else { Err("must be at most 60m".to_owned()) })
 }
 
 pub(super) fn endpoint(text: &str) -> Result<(String, String), String> {

@@ -1,7 +1,7 @@
 //! `meridian health`: asks a node's operations port, for images without an HTTP client.
 
-use super::cluster::length_of_time;
 use super::node_directory::DEFAULTS;
+use super::time;
 use crate::exit::Failure;
 use crate::output;
 use bytes::Bytes;
@@ -42,7 +42,7 @@ pub(crate) struct HealthArgs {
     #[arg(long)]
     live: bool,
     /// Longest wait for the answer.
-    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = length_of_time)]
+    #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = time::positive)]
     timeout: Duration,
 }
 

@@ -10,8 +10,9 @@ mod who_can;
 
 mod disable;
 
-use super::cluster::{ClusterArgs, length_of_time};
+use super::cluster::ClusterArgs;
 use super::describe;
+use super::time;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
 use clap::{Args, Subcommand};
@@ -52,7 +53,7 @@ enum KeysCommand {
         #[arg(long)]
         multi_region: bool,
         /// Only keys that no Region has used for this long, such as 90d. Without --region, the keys of all Regions.
-        #[arg(long, value_name = "TIME", value_parser = length_of_time)]
+        #[arg(long, value_name = "DURATION", value_parser = time::positive)]
         unused_for: Option<Duration>,
     },
     /// Show where the Regions of a key differ in state, policy, grants, aliases and tags.

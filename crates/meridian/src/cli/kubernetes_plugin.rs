@@ -1,8 +1,9 @@
 //! `meridian kubernetes-plugin`: runs the KMS v2 plugin for Kubernetes' API server in this process.
 
-use super::cluster::{in_development, length_of_time, principal_files};
+use super::cluster::{in_development, principal_files};
 use super::node::logged;
 use super::signals;
+use super::time;
 use crate::exit::Failure;
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser as _};
@@ -16,8 +17,12 @@ use kms_node::logging::Log;
 use kms_types::{RegionName, with_causes};
 use std::io::IsTerminal as _;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
+
+/// The bounds of `--timeout`.
+const TIMEOUT: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(60);
 
 /// Run the KMS v2 plugin with which Kubernetes encrypts its Secrets, until SIGTERM or Ctrl-C.
 #[derive(Debug, Args)]
@@ -61,7 +66,7 @@ pub(crate) struct PluginArgs {
     #[arg(long, value_name = "IP:PORT")]
     ops_listen: Option<SocketAddr>,
     /// Longest time for a call, failover included. Keep it below the API server's timeout, which is 3s by default.
-    #[arg(long, value_name = "TIME", default_value = "2500ms", value_parser = call_timeout)]
+    #[arg(long, value_name = "DURATION", default_value = "2500ms", value_parser = time::within(TIMEOUT))]
     timeout: Duration,
 }
 
@@ -119,9 +124,4 @@ fn preferred(cluster: &Cluster, names: &[String]) -> Result<Vec<(RegionName, Str
         regions.push(endpoint.clone());
     }
     Ok(if names.is_empty() { cluster.endpoints.clone() } else { regions })
-}
-
-fn call_timeout(text: &str) -> Result<Duration, String> {
-    let allowed = Duration::from_millis(100)..=Duration::from_secs(60);
-    Some(length_of_time(text)?).filter(|time| allowed.contains(time)).ok_or_else(|| "must be 100ms to 60s".to_owned())
 }

@@ -4,6 +4,7 @@ pub(super) mod api_names;
 pub(super) mod systemd;
 
 use super::init::standby;
+use super::time;
 use clap::Args;
 use kms_core::control::RegionRole;
 use kms_files::files;
@@ -53,9 +54,9 @@ pub(super) struct NodeSettings {
     /// Address of metrics and health, which have no authentication [default: loopback, or all with --containers].
     #[arg(long, value_name = "IP")]
     pub(super) ops_address: Option<IpAddr>,
-    /// One-way latency between the two most distant Regions in milliseconds; it sets heartbeats and election timeouts.
-    /// A lower value makes a failover faster.
-    #[arg(long, value_name = "MS", default_value_t = DEFAULTS.latency, value_parser = clap::value_parser!(u64).range(0..=1_000))]
+    /// One-way latency between the two most distant Regions, such as 50ms; it sets heartbeats and election timeouts.
+    /// A lower value makes a failover faster. A bare number means milliseconds.
+    #[arg(long, value_name = "DURATION", default_value_t = DEFAULTS.latency, value_parser = time::whole(time::MILLISECONDS, 0..=1_000_u64))]
     pub(super) latency: u64,
     /// Write for machines with systemd: a unit beside each node.toml, data in /var/lib/meridian, the root key as a
     /// credential.

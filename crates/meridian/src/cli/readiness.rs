@@ -1,7 +1,8 @@
 //! `meridian readiness`: which uses of keys would stop with a Region, and what repairs them.
 
 use super::audit::DevelopmentMirror;
-use super::cluster::{ClusterArgs, length_of_time};
+use super::cluster::ClusterArgs;
+use super::time::{self, Point};
 use crate::output::{self, Format};
 use clap::Args;
 use kms_client::readiness::{self, Expected, Forecast, Question, UseForecast, Verdict};
@@ -29,9 +30,9 @@ pub(crate) struct ReadinessArgs {
     /// A Region that programs fail over to; may be repeated [default: all others].
     #[arg(long, value_name = "REGION", value_delimiter = ',')]
     to: Vec<String>,
-    /// How far back calls are read.
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = length_of_time)]
-    since: Duration,
+    /// Read the calls since this time: a duration ago such as 7d, a day in UTC such as 2026-11-28, or a timestamp.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = past)]
+    since: Point,
     /// Only the uses of this key: its ID, ARN or alias.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
@@ -52,13 +53,28 @@ pub(crate) struct ReadinessArgs {
     output: Format,
 }
 
+/// Parses a point in time before now.
+fn past(text: &str) -> Result<Point, String> {
+    let point = Point::parse(text)?;
+    let now = time::now();
+    if point.start(now) >= now {
+        return Err("must be in the past".to_owned());
+    }
+    Ok(point)
+}
+
 pub(crate) fn run(args: ReadinessArgs) -> anyhow::Result<()> {
     let expected = args.expected.as_deref().map(Expected::from_file).transpose()?;
     let client = args.cluster.connect()?;
+    let (since, from) = match args.since {
+        Point::Ago(duration) => (duration, None),
+        point => (Duration::ZERO, Some(point.start(time::now()))),
+    };
     let question = Question {
         without: args.without.map(|region| client.known(&region)).transpose()?,
         to: args.to.iter().map(|region| client.known(region)).collect::<Result<_, _>>()?,
-        since: args.since,
+        since,
+        from,
         key: args.key,
         principal: args.principal,
         mirror: args.mirror.or_else(|| own_mirror(&args.cluster)),

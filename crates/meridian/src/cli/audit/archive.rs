@@ -1,6 +1,6 @@
 //! `meridian audit archive`.
 
-use crate::cli::runtime;
+use crate::cli::{runtime, time};
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
@@ -20,9 +20,9 @@ pub(super) struct ArchiveArgs {
     /// Folder on the machine of the Region. It must exist, and the node must be allowed to write there.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Number of days before today that stay in the data directory. AWS's event history has 90 too. With 0, today's
-    /// records are moved as well.
-    #[arg(long, value_name = "DAYS", default_value_t = 90)]
+    /// Whole days before today that stay in the data directory, such as 30 or 30d. AWS's event history has 90 too. With
+    /// 0, today's records are moved as well.
+    #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = time::whole(time::DAYS, 0..=u16::MAX))]
     keep_days: u16,
     /// Only this Region. Default: all Regions.
     #[arg(long)]

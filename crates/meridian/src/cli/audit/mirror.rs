@@ -1,7 +1,7 @@
 //! `meridian audit mirror`: keeps a verified copy of every Region's log.
 
-use crate::cli::cluster::{ClusterArgs, length_of_time};
-use crate::cli::{runtime, signals};
+use crate::cli::cluster::ClusterArgs;
+use crate::cli::{runtime, signals, time};
 use crate::output;
 use clap::{ArgGroup, Args, value_parser};
 use futures::FutureExt as _;
@@ -26,7 +26,7 @@ pub(super) struct MirrorArgs {
     to: PathBuf,
     /// Time for which a closed piece stays a plain file, so that a shipper can finish it. It is compressed earlier if plain
     /// files take a quarter of the volume, or half of --keep-bytes.
-    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = length_of_time)]
+    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = time::positive)]
     compress_after: Duration,
     /// Leave out lines that were altered in a Region's log, instead of stopping there. `verify` names the gap.
     #[arg(long)]
@@ -40,8 +40,8 @@ pub(super) struct MirrorArgs {
     /// Records are old beyond this size of one Region's copies; at least 8388608.
     #[arg(long, value_name = "BYTES", requires = "old_records", value_parser = value_parser!(u64).range(KEEP_BYTES))]
     keep_bytes: Option<u64>,
-    /// Records are old after this number of days.
-    #[arg(long, value_name = "DAYS", requires = "old_records", value_parser = value_parser!(u64).range(KEEP_DAYS))]
+    /// Records are old after this many whole days, such as 400 or 400d.
+    #[arg(long, value_name = "DURATION", requires = "old_records", value_parser = time::whole(time::DAYS, KEEP_DAYS))]
     keep_days: Option<u64>,
 }
 

@@ -2,12 +2,11 @@
 
 use super::reconcile::key_of;
 use crate::cli::names;
-use crate::exit::Failure;
+use crate::cli::time::{Point, now};
 use crate::output::{self, Fit, Format, Layout};
 use clap::Args;
 use kms_audit::{Event, Filter, Found, WantedOutcome};
 use kms_client::text::time;
-use kms_types::Timestamp;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 use std::cell::RefCell;
@@ -34,12 +33,13 @@ pub(super) struct FilterArgs {
     /// Only this operation or event, such as Decrypt, kms:Decrypt or RotateKey.
     #[arg(long, value_parser = names::operation)]
     operation: Option<String>,
-    /// Only records at or after this time (RFC 3339, such as 2026-11-28T17:00:00Z).
-    #[arg(long, value_name = "TIME")]
-    from: Option<String>,
-    /// Only records before this time.
-    #[arg(long, value_name = "TIME")]
-    to: Option<String>,
+    /// Only records at or after this time: a duration ago such as 2h, a day in UTC such as 2026-11-28, or a timestamp
+    /// such as 2026-11-28T17:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = Point::parse)]
+    from: Option<Point>,
+    /// Only records before this time, in the same forms. A day is included.
+    #[arg(long, value_name = "TIME", value_parser = Point::parse)]
+    to: Option<Point>,
     /// Only this outcome: `success`, `failure`, `denied`, or an error code.
     #[arg(long)]
     outcome: Option<String>,
@@ -54,12 +54,13 @@ pub(super) struct FilterArgs {
 impl FilterArgs {
     /// Parses the options.
     pub(super) fn filter(&self) -> anyhow::Result<Filter> {
+        let now = now();
         Ok(Filter {
             key: key_of(self.key.as_deref())?,
             principal: self.principal.clone(),
             operation: self.operation.clone(),
-            from: self.from.as_deref().map(instant).transpose()?,
-            to: self.to.as_deref().map(instant).transpose()?,
+            from: self.from.map(|from| from.start(now)),
+            to: self.to.map(|to| to.end(now)),
             outcome: self.outcome.as_deref().map(WantedOutcome::parse),
             request_id: self.request_id.clone(),
             only_failovers: self.failover,
@@ -117,12 +118,4 @@ fn without_account(text: &str) -> &str {
 /// Returns a record as it is in its file.
 fn as_json(found: &Found) -> Value {
     serde_json::from_str(&found.text).unwrap_or_else(|_| Value::String(found.text.clone()))
-}
-
-fn instant(text: &str) -> anyhow::Result<Timestamp> {
-    let parsed: jiff::Timestamp = text
-        .parse()
-        .map_err(|_form| Failure::usage(format!("{text} is not a time; write it like 2026-11-28T17:00:00Z")))?;
-    let millis = u64::try_from(parsed.as_millisecond()).unwrap_or_default();
-    Ok(Timestamp::from_millis(millis))
 }

@@ -3,6 +3,7 @@
 use super::records::{self, FilterArgs};
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::runtime;
+use crate::cli::time::now;
 use crate::output::{self, Format};
 use kms_audit::{Event, Head};
 use kms_client::Client;
@@ -38,7 +39,7 @@ pub(super) fn follow(cluster: &ClusterArgs, count: usize, args: &FilterArgs, for
         let followers = super::followers(cluster, output::note).await?;
         args.region().map(|region| followers.client().known(region)).transpose()?;
         let followed = Followed { region: args.region(), gives_up: true, shutdown: CancellationToken::new() };
-        let (first, heard_ms) = (followers.client(), now_ms());
+        let (first, heard_ms) = (followers.client(), now().millis());
         let printer = |region: &RegionName| {
             // A Region that joins later has only new records.
             let count = count.filter(|_| first.regions().any(|known| known == region));
@@ -77,7 +78,7 @@ impl Sink for Printer {
             return Ok(false);
         }
         block_in_place(|| page.records.iter().for_each(|record| self.print(record, position.is_some())));
-        (self.position, self.heard_ms) = (position.filter(|it| it.sequence > 0).or(self.position), now_ms());
+        (self.position, self.heard_ms) = (position.filter(|it| it.sequence > 0).or(self.position), now().millis());
         Ok(true)
     }
 }
@@ -96,8 +97,4 @@ impl Printer {
             Format::Json => output::line(record),
         }
     }
-}
-
-fn now_ms() -> u64 {
-    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default()
 }

@@ -1,10 +1,11 @@
 //! `meridian audit verify`.
 
 use super::copies;
+use crate::cli::time::{Point, now};
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
 use clap::Args;
-use kms_audit::{Check, CheckedCopy, Day, Days, Piece, Report, UnreadDays};
+use kms_audit::{Check, CheckedCopy, Days, Piece, Report, UnreadDays};
 use kms_client::audit::{Opened, Sources};
 use kms_client::text::time;
 use kms_types::RegionName;
@@ -15,22 +16,19 @@ use std::path::{Path, PathBuf};
 /// The options that select days.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct DaysArgs {
-    /// First day to check, in UTC, such as 2026-11-28.
-    #[arg(long, value_name = "DAY", value_parser = day)]
-    from: Option<Day>,
-    /// Last day to check.
-    #[arg(long, value_name = "DAY", value_parser = day)]
-    to: Option<Day>,
+    /// First day to check, in UTC: a day such as 2026-11-28, or the day of a timestamp or of a duration ago such as 7d.
+    #[arg(long, value_name = "TIME", value_parser = Point::parse)]
+    from: Option<Point>,
+    /// Last day to check, in the same forms.
+    #[arg(long, value_name = "TIME", value_parser = Point::parse)]
+    to: Option<Point>,
 }
 
 impl From<DaysArgs> for Days {
     fn from(DaysArgs { from, to }: DaysArgs) -> Self {
-        Self { from, to }
+        let now = now();
+        Self { from: from.map(|from| from.day(now)), to: to.map(|to| to.day(now)) }
     }
-}
-
-fn day(text: &str) -> Result<Day, &'static str> {
-    Day::parse(text).ok_or("must be a day such as 2026-11-28")
 }
 
 /// Verifies the logs, and prints the results for them and their copies. `end_progress` is called before that.

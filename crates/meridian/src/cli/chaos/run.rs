@@ -1,10 +1,10 @@
 //! `meridian chaos run`: a scenario against a user's program, in a development cluster of its own.
 
 use super::verdict::{print, print_summary};
-use crate::cli::cluster::length_of_time;
 use crate::cli::dev::{self, ProgramArgs};
 use crate::cli::drill::Terminal;
 use crate::cli::signals::Signals;
+use crate::cli::time;
 use crate::exit::{Exit, Failure, Reported};
 use crate::output::{self, Format};
 use clap::Args;
@@ -79,7 +79,7 @@ pub(super) struct RunArgs {
     #[arg(long, value_name = "COMMAND")]
     setup: Option<String>,
     /// Longest wait for the program's first call, or for its first successful probe.
-    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = length_of_time)]
+    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = time::positive)]
     first_call_within: Duration,
     /// The program and its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]

@@ -4,6 +4,7 @@ use super::super::confirm::{confirm, confirm_on_terminal};
 use super::documents::read;
 use super::view::{Listing, role_json, role_row};
 use super::{Target, tag, warn_if_forgotten};
+use crate::cli::time;
 use crate::output::{self, Format};
 use clap::Subcommand;
 use futures::TryStreamExt as _;
@@ -24,8 +25,8 @@ pub(super) enum RoleCommand {
         /// File with the trust policy, which names the principals that can assume the role.
         #[arg(long, value_name = "FILE")]
         trust: PathBuf,
-        /// Longest session, 3600 to 43200 [default: 3600].
-        #[arg(long, value_name = "SECONDS")]
+        /// Longest session, 1h to 12h. A bare number means seconds [default: 1h].
+        #[arg(long, value_name = "DURATION", value_parser = time::whole(time::SECONDS, 0..=u32::MAX))]
         max_session: Option<u32>,
         /// Path in the ARN.
         #[arg(long, default_value = "/")]
@@ -74,7 +75,8 @@ pub(super) enum RoleCommand {
     MaxSession {
         /// Name.
         name: String,
-        /// 3600 to 43200.
+        /// 1h to 12h. A bare number means seconds.
+        #[arg(value_name = "DURATION", value_parser = time::whole(time::SECONDS, 0..=u32::MAX))]
         seconds: u32,
     },
     /// Replace the description.

@@ -2,6 +2,7 @@
 
 use super::backups::absolute;
 use crate::cli::node_directory::NodeSettings;
+use crate::cli::time;
 use crate::exit::Failure;
 use clap::{ArgGroup, Args, value_parser};
 use kms_files::files;
@@ -25,8 +26,8 @@ pub(super) struct RetentionArgs {
     /// Audit records are old beyond this size of the log [default: half of its volume, unless --audit-keep-days is given].
     #[arg(long, value_name = "BYTES", requires = "old_audit_records", value_parser = value_parser!(u64).range(KEEP_BYTES))]
     audit_keep_bytes: Option<u64>,
-    /// Audit records are old after this number of days.
-    #[arg(long, value_name = "DAYS", requires = "old_audit_records", value_parser = value_parser!(u64).range(KEEP_DAYS))]
+    /// Audit records are old after this many whole days, such as 400 or 400d.
+    #[arg(long, value_name = "DURATION", requires = "old_audit_records", value_parser = time::whole(time::DAYS, KEEP_DAYS))]
     audit_keep_days: Option<u64>,
 }
 

@@ -4,6 +4,7 @@ use super::inherited::Inherited;
 use crate::cli::init::standby;
 use crate::cli::node_directory::api_names::api_url;
 use crate::cli::node_directory::{CONTAINER_DATA_DIR, NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
+use crate::cli::time;
 use crate::exit::Failure;
 use anyhow::Context as _;
 use clap::Args;
@@ -39,9 +40,9 @@ pub(super) struct NodeOptions {
     /// Port of metrics and health [default: as before, or 8730].
     #[arg(long, value_name = "PORT")]
     ops_port: Option<u16>,
-    /// One-way latency between Regions in milliseconds; election timeouts are multiples of it [default: the cluster's
-    /// timeouts].
-    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=1_000))]
+    /// One-way latency between Regions, such as 50ms; election timeouts are multiples of it. A bare number means
+    /// milliseconds [default: the cluster's timeouts].
+    #[arg(long, value_name = "DURATION", value_parser = time::whole(time::MILLISECONDS, 0..=1_000_u64))]
     latency: Option<u64>,
     /// Write for a machine with systemd: a unit beside node.toml, data in /var/lib/meridian, the root key as a credential.
     #[arg(long)]
