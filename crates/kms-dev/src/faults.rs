@@ -7,7 +7,6 @@ use super::supervisor::ProcessState;
 use super::traffic::{CallFault, Effect, Traffic};
 use anyhow::{bail, ensure};
 use kms_drill::verdict::millis;
-use kms_node::config::parse_duration;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -16,16 +15,7 @@ use tokio_util::sync::DropGuard;
 /// Most faults at one time.
 const ACTIVE_MAX: usize = 256;
 /// Longest fault that ends automatically.
-const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// Parses how long a fault lasts.
-///
-/// # Errors
-/// Says what is allowed.
-pub fn fault_length(text: &str) -> Result<Duration, String> {
-    let length = parse_duration(text).filter(|length| !length.is_zero() && *length <= LENGTH_MAX);
-    length.ok_or_else(|| "must be a length of time up to 24h, such as 500ms, 30s or 2m".to_owned())
-}
+pub const FAULT_LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Parses the groups of a partition: `A,B|C`.
 #[must_use]
@@ -147,7 +137,7 @@ impl Cluster<'_> {
     /// Begins a fault, which ends automatically if it has a length. Returns what has happened.
     pub(crate) async fn cause(&mut self, fault: ChaosRequest, length: Option<Duration>) -> anyhow::Result<String> {
         let Some(text) = fault.describe() else { bail!("only a fault can have a length") };
-        ensure!(length.is_none_or(|length| length <= LENGTH_MAX), "a fault lasts for at most 24 hours");
+        ensure!(length.is_none_or(|length| length <= FAULT_LENGTH_MAX), "a fault lasts for at most 24 hours");
         ensure!(self.faults.active.len() < ACTIVE_MAX, "{ACTIVE_MAX} faults are in force; `meridian chaos heal` first");
         let mut rule = None;
         match &fault {

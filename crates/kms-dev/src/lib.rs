@@ -43,7 +43,7 @@ mod terminal;
 mod tests;
 
 pub use data_dir::DEFAULT_REGIONS;
-pub use faults::{fault_length, groups_of};
+pub use faults::{FAULT_LENGTH_MAX, groups_of};
 pub use links::LinkStatus;
 pub use partition::partition_for;
 pub use principals::ACCESS_KEY;

@@ -8,9 +8,9 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-use crate::cli::cluster::length_of_time;
 use crate::cli::confirm::confirm;
 use crate::cli::node_directory::region_name;
+use crate::cli::time;
 use crate::exit::Failure;
 use crate::output;
 use clap::Args;
@@ -51,7 +51,7 @@ pub(super) struct ReplacementArgs {
     #[arg(long)]
     begin: bool,
     /// Wait this long for the present step to be done, such as 30s or 2m.
-    #[arg(long, value_name = "TIME", value_parser = length_of_time)]
+    #[arg(long, value_name = "DURATION", value_parser = time::positive)]
     wait: Option<Duration>,
     /// Do not wait for this Region. It is cut off until it gets its files. May be repeated.
     #[arg(long, value_name = "REGION", value_parser = region_name)]
