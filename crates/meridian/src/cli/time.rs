@@ -127,6 +127,8 @@ impl Point {
                 let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
                 Timestamp::from_millis(now.millis().saturating_sub(millis))
             }
+            // `Day::start` has no instant for the last day of the year 9999.
+            Self::Day(day) if day > Day::of(day.start()) => timestamp(jiff::Timestamp::MAX),
             Self::Day(day) => day.start(),
             Self::At(instant) => instant,
         }
@@ -135,7 +137,7 @@ impl Point {
     /// Returns the first instant after a period that ends at this point. The period includes a named day.
     pub(super) fn end(self, now: Timestamp) -> Timestamp {
         match self {
-            Self::Day(day) => day.start().plus(Duration::from_secs(24 * 3_600)),
+            Self::Day(_) => self.start(now).plus(Duration::from_secs(24 * 3_600)),
             Self::Ago(_) | Self::At(_) => self.start(now),
         }
     }
@@ -228,6 +230,7 @@ mod tests {
             assert_eq!(point.day(now).to_string(), day);
         }
 
+        assert!(Point::parse("9999-12-31").unwrap().end(now) > at("9999-12-30T00:00:00Z"));
         for text in ["", "7", "yesterday", "2026-02-30", "2026-11-28T17:00:00", "20261128"] {
             assert!(Point::parse(text).unwrap_err().contains("a day such as"), "{text}");
         }
