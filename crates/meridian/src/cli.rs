@@ -15,6 +15,7 @@ mod dev;
 mod drill;
 mod explain_access;
 mod health;
+mod help;
 mod identity;
 mod init;
 mod keys;
@@ -43,9 +44,10 @@ mod tests;
 
 use crate::exit::{Exit, ExitOfProgram, Reported, exit_of};
 use crate::output;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kms_types::with_causes;
 use runtime::{runtime, server_runtime};
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 /// Key management service with the AWS KMS API, for keys in several Regions.
@@ -65,8 +67,8 @@ Try it (three Regions on this machine, until you press Ctrl-C):
   eval \"$(meridian dev env)\" && aws kms create-key --multi-region
 
 Exit codes:
-  0 done   1 refused or failed   2 wrong command line   64 wrong or damaged file
-  69 cluster, Region or majority unreachable   70 internal failure";
+  0 done   1 refused, failed or found a fault   2 wrong command line
+  64 wrong or damaged file   69 cluster, Region or majority unreachable   70 internal failure";
 
 #[derive(Debug, Subcommand)]
 enum Command {
@@ -107,6 +109,16 @@ impl Command {
     }
 }
 
+/// Returns the whole command line: the declared commands, and what the rules for all of them add.
+fn command() -> clap::Command {
+    let root = confirm::accept_yes(Arguments::command());
+    help::with_groups(help::with_show(root))
+}
+
+fn parse(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Arguments, clap::Error> {
+    Arguments::from_arg_matches_mut(&mut command().try_get_matches_from(words)?)
+}
+
 /// Runs the command line of this process.
 pub(crate) fn main() -> ExitCode {
     // Not a subcommand, because completions and the manual would offer it.
@@ -116,7 +128,7 @@ pub(crate) fn main() -> ExitCode {
     }
 
     let started = tokio::time::Instant::now();
-    let arguments = match Arguments::try_parse() {
+    let arguments = match parse(std::env::args_os()) {
         Ok(arguments) => arguments,
         Err(error) => {
             // Help and version arrive here too, and are no failure. A failure to print cannot be reported.

@@ -43,8 +43,8 @@ Examples:
   meridian audit verify audit-eu-west-1-*           copies, with witnesses.jsonl beside them
   meridian audit reconcile --data-dir DIR           compares all Regions and their checkpoints
   meridian audit reconcile --key KEY                also lists every use of one key
-  meridian audit archive --to /mnt/archive          move days older than 90 days
-  meridian audit mirror --to DIR --cluster prod     keep a verified copy on this machine
+  meridian audit archive --out /mnt/archive         move days older than 90 days
+  meridian audit mirror --out DIR --cluster prod    keep a verified copy on this machine
 
 With --cluster, --online or --follow, the commands ask the running Regions, which record these
 requests. verify and reconcile fetch the files and check hashes and signatures themselves.
@@ -159,15 +159,15 @@ enum AuditCommand {
     },
     /// Move old records to another folder, with a note that the Region signs.
     #[command(after_help = "Examples:
-  meridian audit archive --to /mnt/archive --keep-days 30 --region eu-west-1 --cluster prod
-  meridian audit archive --to /mnt/archive --keep-days 0 --cluster prod   frees a full volume")]
+  meridian audit archive --out /mnt/archive --keep-days 30 --region eu-west-1 --cluster prod
+  meridian audit archive --out /mnt/archive --keep-days 0 --cluster prod   frees a full volume")]
     Archive(archive::ArchiveArgs),
     /// Keep a verified copy of every Region's log on this machine, until SIGTERM or Ctrl-C.
     #[command(after_help = "Examples:
-  meridian audit mirror --to /var/lib/meridian-mirror --cluster mirror/cluster.toml
-  meridian audit mirror --to DIR --expire --keep-days 400 --cluster mirror/cluster.toml
+  meridian audit mirror --out /var/lib/meridian-mirror --cluster mirror/cluster.toml
+  meridian audit mirror --out DIR --expire --keep-days 400 --cluster mirror/cluster.toml
 
-It needs the right `read`, and resumes where it has stopped. The plain files only grow and their
+It needs the permission `read`, and resumes where it has stopped. The plain files only grow and their
 group can read them, so a log shipper can follow DIR/*/*/*.jsonl.
 
 Without --archive-to or --expire, it removes nothing. With one of them and no limit, it keeps half

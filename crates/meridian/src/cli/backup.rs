@@ -32,8 +32,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
     after_help = "\
 Examples:
   meridian backup keygen --out backup-keys          once; then keep backup-keys/identity.key offline
-  meridian backup us-east-1 --to us-east-1.backup --recipient backup-keys/recipient.pub
-  meridian backup us-east-1 --to /var/backups/meridian --keep 14 --recipient recipient.pub
+  meridian backup us-east-1 --out us-east-1.backup --recipient backup-keys/recipient.pub
+  meridian backup us-east-1 --out /var/backups/meridian --keep 14 --recipient recipient.pub
 
 A backup has every key of the Region with its material, aliases and grants, as they are at one
 moment. Only the private key of the recipient opens it. `meridian restore` checks it and restores
@@ -46,7 +46,9 @@ pub(crate) struct BackupArgs {
     #[arg(required = true)]
     region: Option<String>,
     /// File to write; in an existing directory, a new file with the Region's name and the time.
-    #[arg(long, value_name = "FILE", required = true)]
+    ///
+    /// --to is another name of this option.
+    #[arg(long = "out", alias = "to", value_name = "FILE", required = true)]
     to: Option<PathBuf>,
     /// File with the recipient's public key.
     #[arg(long, value_name = "FILE", required = true)]
@@ -76,14 +78,14 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
     if let Some(BackupCommand::Keygen { out }) = args.command {
         return keygen::run(&out);
     }
-    let missing = || Failure::usage("REGION, --to and --recipient are required");
+    let missing = || Failure::usage("REGION, --out and --recipient are required");
     let (region, to) = (args.region.ok_or_else(missing)?, args.to.ok_or_else(missing)?);
     let recipient = read_recipient(&args.recipient.ok_or_else(missing)?)?;
     let client = args.cluster.connect()?;
     let region = client.known(&region)?;
     let into_directory = to.is_dir();
     if args.keep.is_some() && !into_directory {
-        return Err(Failure::usage("--keep needs an existing directory in --to").into());
+        return Err(Failure::usage("--keep needs an existing directory in --out").into());
     }
     let path = if into_directory { to.join(directory::new_name(&region)) } else { to.clone() };
     // A directory may accept files although it cannot be listed. The new file then begins a series.

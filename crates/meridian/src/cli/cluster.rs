@@ -4,7 +4,7 @@ use super::time;
 use crate::exit::Failure;
 use crate::output;
 use clap::builder::{PathBufValueParser, TypedValueParser as _};
-use clap::{Args, CommandFactory as _, ValueHint};
+use clap::{Args, ValueHint};
 use kms_client::advice::Advice;
 use kms_client::cluster::file_at;
 use kms_client::{Client, Cluster};
@@ -130,7 +130,7 @@ pub(super) fn advice(file: Option<&Path>, port: u16) -> Advice {
 
 /// Returns whether `words` begin with a whole command that has this option.
 fn accepts(words: &[&str], option: &str) -> bool {
-    static COMMANDS: LazyLock<clap::Command> = LazyLock::new(super::Arguments::command);
+    static COMMANDS: LazyLock<clap::Command> = LazyLock::new(super::command);
     let has = |command: &clap::Command, is_parent: bool| {
         let mut arguments = command.get_arguments().filter(|it| it.is_global_set() || !is_parent);
         arguments.any(|it| it.get_long() == option.strip_prefix("--"))

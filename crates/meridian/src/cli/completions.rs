@@ -1,8 +1,7 @@
 //! `meridian completions`: the script with which a shell completes commands and options.
 
-use super::Arguments;
 use crate::output;
-use clap::{Args, CommandFactory as _};
+use clap::Args;
 use clap_complete::Shell;
 
 /// Print the script with which a shell completes commands and options.
@@ -22,7 +21,7 @@ pub(crate) struct CompletionsArgs {
 pub(crate) fn run(args: &CompletionsArgs) -> anyhow::Result<()> {
     // The generator panics if a write fails, as it does on a closed pipe.
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Arguments::command(), "meridian", &mut script);
+    clap_complete::generate(args.shell, &mut super::command(), "meridian", &mut script);
     output::line(String::from_utf8(script)?.trim_end());
     Ok(())
 }

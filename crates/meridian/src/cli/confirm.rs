@@ -2,7 +2,22 @@
 
 use crate::exit::Failure;
 use crate::output;
+use clap::{Arg, ArgAction, Command};
 use std::io::{BufRead as _, IsTerminal as _};
+
+/// Adds `--yes` to each command that deletes without asking: those named `delete`, and those that keep only the newest
+/// files. They cannot begin to ask, because a released script may run at a terminal.
+pub(super) fn accept_yes(command: Command) -> Command {
+    let command = command.mut_subcommands(accept_yes);
+    let has = |option: &str| command.get_arguments().any(|argument| argument.get_long() == Some(option));
+    let deletes = command.get_name() == "delete" || has("keep") || has("keep-days");
+    if !deletes || has("yes") {
+        return command;
+    }
+
+    let help = "Has no effect, because this command never asks. Every command that deletes accepts it";
+    command.arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help(help))
+}
 
 /// Returns whether an operator can answer a question.
 pub(super) fn is_interactive() -> bool {

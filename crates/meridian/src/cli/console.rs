@@ -34,7 +34,7 @@ pub(crate) struct ConsoleArgs {
     /// Loopback address to listen at [default: a free port of 127.0.0.1].
     #[arg(long, value_name = "ADDRESS", value_parser = loopback)]
     listen: Option<SocketAddr>,
-    /// Allow moving keys and activating rotations, as far as the certificate's rights do.
+    /// Allow moving keys and activating rotations, as far as the certificate's permission does.
     #[arg(long)]
     allow_changes: bool,
     /// Directory whose subdirectories have the reports of drills.
@@ -56,7 +56,9 @@ struct Finder {
 
 pub(crate) fn run(args: ConsoleArgs) -> anyhow::Result<()> {
     if let Some((name, rights)) = args.cluster.connect()?.holder().filter(|(_, rights)| !rights.include(Rights::Read)) {
-        return Err(Failure::failed(format!("the console needs the right `read`, and {name} has `{rights}`")).into());
+        return Err(
+            Failure::failed(format!("the console needs the permission `read`, and {name} has `{rights}`")).into()
+        );
     }
     if !args.reports.is_dir() {
         return Err(Failure::usage(format!("--reports: {} is not a directory", args.reports.display())).into());

@@ -84,7 +84,7 @@ enum IdentityCommand {
     /// Switch the IAM API on or off, through which principals manage all of this.
     #[command(subcommand)]
     IamApi(iam_api::IamApiCommand),
-    /// Manage the permission boundaries of users and roles.
+    /// Manage the permissions boundaries of users and roles.
     #[command(subcommand)]
     Boundary(policies::BoundaryCommand),
     /// Manage the keys that encrypt session tokens. The Regions create a new one every day.

@@ -1,4 +1,4 @@
-//! `meridian operator`: operators with names and limited rights, and their revocation.
+//! `meridian operator`: operators with names and a limited permission, and their revocation.
 
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
@@ -15,15 +15,15 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "cluster.toml";
 
-/// Give each operator a name and limited rights, and revoke them.
+/// Give each operator a name and a limited permission, and revoke them.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian operator create on-call --rights failover --out on-call --cluster prod/cluster.toml
+  meridian operator create on-call --permission failover --out on-call --cluster prod/cluster.toml
   meridian operator list
   meridian operator revoke on-call
 
-Rights:
+Permissions:
   read       status, keys, principals, audit logs and plans
   backup     backups and status
   failover   read, promote, rotation activate, and drills
@@ -42,13 +42,15 @@ enum OperatorCommand {
     /// Write a directory with a certificate and a cluster.toml. To renew the certificate, repeat the command
     /// with a new directory.
     #[command(after_help = "Examples:
-  meridian operator create on-call --rights failover --out on-call --cluster prod")]
+  meridian operator create on-call --permission failover --out on-call --cluster prod")]
     Create {
         /// Name in certificates and audit records: a-z, 0-9, `.`, `_` and `-`.
         #[arg(value_parser = OperatorName::parse)]
         name: OperatorName,
         /// read, backup, failover or admin.
-        #[arg(long, value_parser = Rights::parse)]
+        ///
+        /// --rights is another name of this option.
+        #[arg(long = "permission", alias = "rights", value_name = "PERMISSION", value_parser = Rights::parse)]
         rights: Rights,
         /// Directory to write to; must not exist or be empty.
         #[arg(long, value_name = "DIR")]

@@ -64,7 +64,7 @@ enum ResidencyCommand {
         yes: bool,
     },
     /// Show the rules in force.
-    Show,
+    Describe,
     /// List keys that violate the rules, in every Region.
     Check {
         /// Rule file; the rules in force if none is named.
@@ -92,7 +92,7 @@ pub(crate) fn run(args: ResidencyArgs) -> anyhow::Result<()> {
                 let expected_version = prepare(&client, &rules, expect_version, yes).await?;
                 put(&client, rules, accept_existing, expected_version, format).await
             }
-            ResidencyCommand::Show => show(&client, format).await,
+            ResidencyCommand::Describe => show(&client, format).await,
             ResidencyCommand::Check { file } => {
                 let rules = file.as_deref().map(rule_file::read).transpose()?;
                 check(&client, rules, format).await

@@ -1,9 +1,10 @@
 //! Claims about the command line: what it accepts, what it writes, how it ends.
 
+mod rules;
+
 use super::*;
 use crate::exit::{Exit, Failure, exit_of};
 use anyhow::Context as _;
-use clap::CommandFactory as _;
 use kms_audit::{Damage, OpenError};
 use kms_client::cluster::ClusterFile;
 use kms_control::ControlError;
@@ -15,7 +16,7 @@ use kms_types::with_causes;
 use std::path::Path;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
-    Arguments::try_parse_from(line.split_whitespace())
+    super::parse(line.split_whitespace())
 }
 
 /// Parses the arguments of a `meridian init`.
@@ -31,7 +32,7 @@ pub(super) fn is_accepted(line: &str) -> bool {
 
 #[test]
 fn command_line_is_consistent_and_every_command_has_examples() {
-    let command = Arguments::command();
+    let command = command();
     command.clone().debug_assert();
     for sub in command.get_subcommands() {
         let help = sub.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -61,7 +62,7 @@ const INCIDENT_COMMANDS: &[&str] = &[
 
 #[test]
 fn every_subcommand_for_incidents_has_valid_examples_of_itself() {
-    let root = Arguments::command();
+    let root = command();
     let find = |path: &str| path.split(' ').fold(&root, |command, name| command.find_subcommand(name).unwrap());
     let mut paths: Vec<String> = INCIDENT_COMMANDS.iter().map(ToString::to_string).collect();
     while let Some(path) = paths.pop() {
@@ -128,6 +129,17 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
         "meridian certificates renew prod",
         "meridian certificates renew prod eu-west-1 us-east-1",
         "meridian certificates principal prod app",
+        "meridian chaos delay us-east-1 2s",
+        "meridian chaos delay us-east-1 2000",
+        "meridian identity role max-session ops 2h",
+        "meridian audit search --from 2h --to 2026-11-28",
+        "meridian audit verify --from 7d --to 2026-11-28T17:00:00Z",
+        "meridian audit archive --out d --keep-days 30d --yes",
+        "meridian readiness --since 2026-01-01",
+        "meridian keys show alias/a",
+        "meridian residency show",
+        "meridian identity access-key delete AKIAIOSFODNN7EXAMPLE --yes",
+        "meridian operator create a --rights read --out d",
     ] {
         parse(good).unwrap_or_else(|error| panic!("{good}: {error}"));
     }
@@ -172,6 +184,12 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --audit-keep-days 9",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --audit-expire --audit-archive-to /a",
         "meridian audit mirror --to d --keep-days 9",
+        "meridian audit mirror --out d --expire --keep-days 36h",
+        "meridian audit archive --out d --to e",
+        "meridian chaos delay us-east-1 3m",
+        "meridian identity role max-session ops 3600500ms",
+        "meridian readiness --since 0s",
+        "meridian readiness --since 9000-01-01",
         "meridian audit mirror --to d --expire --keep-bytes 9",
     ] {
         assert!(parse(bad).is_err_and(|error| error.exit_code() == 2), "{bad}");

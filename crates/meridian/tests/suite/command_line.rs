@@ -18,6 +18,15 @@ fn help_names_every_command_and_what_exit_codes_mean() {
 }
 
 #[test]
+fn every_form_of_the_help_has_the_groups() {
+    for form in ["--help", "-h", "help"] {
+        let text = String::from_utf8(meridian(&[form]).stdout).unwrap();
+        assert!(text.contains("\nCommands:\n Try and test\n  dev "), "{form}: {text}");
+        assert!(text.contains("\n Back up and recover\n  backup ") && text.contains("--version"), "{form}: {text}");
+    }
+}
+
+#[test]
 fn the_help_of_every_command_has_examples() {
     for command in ["dev", "status", "keys", "promote", "rotation", "region", "chaos", "init", "node"] {
         let help = meridian(&[command, "--help"]);

@@ -14,12 +14,13 @@ fn help(path: &[String], form: &str) -> String {
 }
 
 /// Returns the names in the "Commands:" section of a command's help. Wrapped descriptions are indented further than
-/// names.
+/// names, and headings less. The page has no rows for second names.
 fn subcommands(path: &[String]) -> Vec<String> {
     let help = help(path, "-h");
     let section = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
     let entries = section.filter_map(|line| line.strip_prefix("  ").filter(|entry| !entry.starts_with(' ')));
     entries
+        .filter(|entry| !entry.contains("Same as `"))
         .filter_map(|entry| entry.split_whitespace().next())
         .filter(|name| *name != "help")
         .map(str::to_owned)

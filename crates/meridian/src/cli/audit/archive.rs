@@ -18,7 +18,9 @@ const END_OF_TIME: &str = "9999-01-01";
 #[derive(Debug, Args)]
 pub(super) struct ArchiveArgs {
     /// Folder on the machine of the Region. It must exist, and the node must be allowed to write there.
-    #[arg(long, value_name = "DIR")]
+    ///
+    /// --to is another name of this option.
+    #[arg(long = "out", alias = "to", value_name = "DIR")]
     to: PathBuf,
     /// Whole days before today that stay in the data directory, such as 30 or 30d. AWS's event history has 90 too. With
     /// 0, today's records are moved as well.

@@ -22,7 +22,9 @@ const DEVELOPMENT_FOLDER: &str = "audit-mirror";
 #[command(group(ArgGroup::new("old_records").args(["archive_to", "expire"])))]
 pub(super) struct MirrorArgs {
     /// Directory of the mirror. It is created if its parent exists.
-    #[arg(long, value_name = "DIR")]
+    ///
+    /// --to is another name of this option.
+    #[arg(long = "out", alias = "to", value_name = "DIR")]
     to: PathBuf,
     /// Time for which a closed piece stays a plain file, so that a shipper can finish it. It is compressed earlier if plain
     /// files take a quarter of the volume, or half of --keep-bytes.

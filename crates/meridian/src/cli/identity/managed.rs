@@ -39,8 +39,7 @@ pub(super) enum ManagedPolicyCommand {
     /// List the managed policies of the account.
     List,
     /// Show one managed policy with its versions.
-    #[command(visible_alias = "describe")]
-    Show {
+    Describe {
         /// Name or ARN.
         name: String,
     },
@@ -130,7 +129,7 @@ impl Target {
             C::Attach { policy, owner } => return self.change_owner(owner, Change::Attach(policy)).await,
             C::Detach { policy, owner } => return self.change_owner(owner, Change::Detach(policy)).await,
             C::List => return self.list_policies().await,
-            C::Show { name } => return self.show_policy(&self.described_policy(name).await?),
+            C::Describe { name } => return self.show_policy(&self.described_policy(name).await?),
             C::Get { name, version_id } => {
                 let policy = self.described_policy(name.clone()).await?;
                 let number = version_id.unwrap_or(policy.default_version);

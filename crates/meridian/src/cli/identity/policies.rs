@@ -56,7 +56,7 @@ pub(super) enum PolicyCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BoundaryCommand {
-    /// Set or replace the permission boundary.
+    /// Set or replace the permissions boundary.
     Put {
         #[command(flatten)]
         owner: Owner,
@@ -67,7 +67,7 @@ pub(super) enum BoundaryCommand {
         #[arg(long, value_name = "POLICY", conflicts_with = "document")]
         policy: Option<String>,
     },
-    /// Remove the permission boundary.
+    /// Remove the permissions boundary.
     Delete {
         #[command(flatten)]
         owner: Owner,

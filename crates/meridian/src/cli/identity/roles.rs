@@ -38,8 +38,7 @@ pub(super) enum RoleCommand {
     /// List the roles of all accounts.
     List,
     /// Show one role with its policies.
-    #[command(visible_alias = "describe")]
-    Show {
+    Describe {
         /// Name.
         name: String,
     },
@@ -131,7 +130,7 @@ impl Target {
                 listing.end(&["ROLE", "STATE", "LONGEST SESSION", "POLICIES"]);
                 Ok(())
             }
-            RoleCommand::Show { name } => self.show_role(&self.described_role(name).await?),
+            RoleCommand::Describe { name } => self.show_role(&self.described_role(name).await?),
             RoleCommand::Disable { name } => self.enable_role(name, false).await,
             RoleCommand::Enable { name } => self.enable_role(name, true).await,
             RoleCommand::Delete { name, yes } => {
