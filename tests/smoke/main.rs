@@ -3,6 +3,7 @@
 
 mod every_pair;
 mod installed;
+mod metrics;
 mod one_command;
 mod promotion;
 mod ready;

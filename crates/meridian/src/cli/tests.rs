@@ -1,5 +1,6 @@
 //! Claims about the command line: what it accepts, what it writes, how it ends.
 
+mod interfaces;
 mod rules;
 
 use super::*;
