@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 mod every_pair;
+mod findings;
 mod installed;
 mod metrics;
 mod one_command;
