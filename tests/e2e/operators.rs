@@ -105,11 +105,11 @@ async fn each_operator_has_its_rights_and_its_name_in_the_records() {
         is_refused(&cluster, "viewer", line, "the operator viewer has `read`");
     }
     // Before the backup that succeeds: a second file in the same second would be refused for its name.
-    is_refused(&cluster, "pager", &backup, "needs the right `backup`");
+    is_refused(&cluster, "pager", &backup, "needs the permission `backup`");
     does(&cluster, "timer", &backup);
-    is_refused(&cluster, "timer", "keys list", "needs the right `read`");
+    is_refused(&cluster, "timer", "keys list", "needs the permission `read`");
     does(&cluster, "pager", &promote);
-    is_refused(&cluster, ".", "operator create viewer --rights admin --out more", "has other rights");
+    is_refused(&cluster, ".", "operator create viewer --rights admin --out more", "has another permission");
     assert!(!cluster.directory().join("more").exists());
     // Without an administrator's certificate the new one calls, and its name is not the caller's.
     is_refused(&cluster, "pager", "operator create viewer --rights admin --out more --authority ca", "has `read`");

@@ -223,7 +223,7 @@ async fn a_replica_that_has_left_with_its_region_returns_only_on_request() {
     let report = folder.restore(&cluster, &[&EU_AS_NEW[..], &["--output", "json"]].concat()).await.done().json();
     let mut skipped = [left, wanted];
     skipped.sort();
-    assert_eq!(report["restored"]["keys_no_longer_held"], serde_json::json!(skipped));
+    assert_eq!(report["restored"]["keys_no_longer_held"], serde_json::json!(skipped), "{report}");
     for region in [US, AP] {
         drop(folder.restore(&cluster, &["--to", region, "--new-cluster", "--yes"]).await.done());
     }

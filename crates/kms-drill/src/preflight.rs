@@ -18,7 +18,7 @@ const CLOCK_MARGIN_MS: u64 = 30_000;
 pub(crate) fn right(operator: &Client, needed: Rights) -> kms_client::Result<()> {
     match operator.holder().filter(|(_, rights)| !rights.include(needed)) {
         Some((name, rights)) => {
-            Err(refusal(format!("this drill needs the right `{needed}`, and {name} has `{rights}`")))
+            Err(refusal(format!("this drill needs the permission `{needed}`, and {name} has `{rights}`")))
         }
         None => Ok(()),
     }

@@ -107,7 +107,7 @@ backups:
 
 # A verified copy of the audit logs of all Regions, in a pod on another Kubernetes node than this Region's.
 auditMirror:
-  # The Secret with the directory of `meridian operator create audit-mirror --rights read`. Without it no mirror runs.
+  # The Secret with the directory of `meridian operator create audit-mirror --permission read`. Without it no mirror runs.
   existingSecret: ""
   size: 50Gi
   # Choose storage that does not fail together with the data.

@@ -518,8 +518,8 @@ def an_operator_with_the_right_read_changes_nothing() -> None:
     it.console.sign_in(browser)
     visit(f"move?from={US}")
     confirm_move()
-    browser.shows("#last", "PromoteKeys needs the right `failover`")
-    visit(f"review?key={it.orders}&to={EU}", ".failed", "needs the right `failover`")
+    browser.shows("#last", "PromoteKeys needs the permission `failover`")
+    visit(f"review?key={it.orders}&to={EU}", ".failed", "needs the permission `failover`")
     equal(it.console.request("fault", {"region": US, "fault": "kill"}).status, 403)
     equal(primary(it.kms[US], it.orders), US)
 
@@ -539,7 +539,7 @@ def a_console_that_cannot_work_does_not_start() -> None:
     for arguments, code, text in [
         (["--cluster", it.file, "--listen", "192.0.2.1:8750"], 2, "must be a loopback address"),
         (["--cluster", it.file, "--listen", it.console.origin.removeprefix("http://")], 1, "cannot listen at"),
-        (["--cluster", operator("backup")], 1, "needs the right `read`"),
+        (["--cluster", operator("backup")], 1, "needs the permission `read`"),
     ]:
         done = subprocess.run([BINARY, "console", *arguments], capture_output=True, text=True, timeout=COMMAND_SECONDS)
         holds(done.returncode == code and re.search(text, done.stderr), f"{done.returncode}: {done.stderr}")

@@ -67,7 +67,7 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &mut Parts) -> Result<()
         return Err(Status::already_exists(format!("the operator {name} has `{rights}`; choose another name")));
     }
     let refusal = Status::permission_denied(format!(
-        "{method} needs the right `{needed}`, and the operator {name} has `{rights}`"
+        "{method} needs the permission `{needed}`, and the operator {name} has `{rights}`"
     ));
     let recording = Call::own(method, is_reading, Elements::new()).begin(handles, &without_body(head))?;
     recording.finish::<()>(Err(refusal)).await.map(drop)

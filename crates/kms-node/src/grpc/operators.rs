@@ -34,7 +34,7 @@ pub(super) async fn change(handles: &Handles, body: OperatorBody) -> Result<(), 
     Err(match committed.map_err(|error| from_control_log(&error))?.outcome {
         ControlOutcome::Done => return Ok(()),
         ControlOutcome::Refused(Refusal::PrincipalExists) => {
-            Status::already_exists("an operator of this name has other rights or is revoked; choose another name")
+            Status::already_exists("an operator of this name has another permission or is revoked; choose another name")
         }
         ControlOutcome::Refused(Refusal::PrincipalNotFound) => Status::not_found("there is no operator of this name"),
         ControlOutcome::Refused(Refusal::IdentityLimit) => {

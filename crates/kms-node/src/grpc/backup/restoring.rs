@@ -43,7 +43,7 @@ pub(super) async fn plan(
         // The command would lock itself out before the first key is restored.
         return Err(Status::failed_precondition(
             "the backup revokes the operator who runs this command. Restore as another administrator; `meridian \
-             operator create NAME --rights admin --out DIR` creates one",
+             operator create NAME --permission admin --out DIR` creates one",
         ));
     }
 
