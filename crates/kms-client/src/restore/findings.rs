@@ -147,6 +147,13 @@ impl Findings {
         };
     }
 
+    /// Adds a replica that had left the lost cluster, unless a newer source has shown a later replica of its key.
+    pub(super) fn add_departed(&mut self, key_id: String) {
+        if !self.mentions(&key_id) {
+            self.left.insert(key_id);
+        }
+    }
+
     fn add_item(&mut self, item: RestoredItem) {
         let fate = match item.fate() {
             // The name is free once its former principal is deleted.

@@ -139,7 +139,7 @@ impl Sending<'_> {
             while let Some((mut key, grants_after)) = keys.next_if(|_| bytes < BYTES_PER_CALL) {
                 let (all, key_id) = (key.grants.len(), key.record.key_id);
                 if self.has_left_lost_cluster(&key) {
-                    findings.left.insert(key_id.to_string());
+                    findings.add_departed(key_id.to_string());
                     continue;
                 }
                 if self.source.backup.source.has_destroyed(&key) && !self.options.brought_back.contains(&key_id) {
