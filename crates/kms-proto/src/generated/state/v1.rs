@@ -1786,7 +1786,8 @@ pub mod key_stamps {
     }
 }
 /// Row 0x41: a tombstone. Its key continues with 1, key ID and grant ID; with 2, account and alias name; with 3 and key ID;
-/// with 4, key ID and tag name; with 5, key ID and material ID; or with 0 for dropped tombstones.
+/// with 4, key ID and tag name; with 5, key ID and material ID; or with 0 for dropped tombstones. From format level 11 on,
+/// also with 6 and the key ID of a replica that has left with its Region.
 /// Row 0x42: the stamp of all that a version without stamps has written.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StampRow {
