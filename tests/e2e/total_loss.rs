@@ -207,13 +207,7 @@ async fn a_replica_that_has_left_with_its_region_returns_only_on_request() {
     let [left, wanted, replicated_again] = &key_ids[..] else { unreachable!() };
     let before = folder.back_up(&lost, EU, "before").await;
 
-    drop(lost.cli(&["region", "remove", EU, "--yes"]).await.done());
-    assert_eq!(lost.ended(EU).code(), Some(64));
-    std::fs::remove_dir_all(lost.data_dir(EU)).unwrap();
-    lost.add(EU).await;
-    assert!(lost.stop(EU).success());
-    lost.serve_http();
-    lost.start_again(EU).await;
+    remove_and_add_eu(&mut lost).await;
     drop(folder.restore(&lost, &["--to", EU, "--yes"]).await.done());
     keys::replicate(&lost.kms(US), &lost.kms(EU), replicated_again).await;
     lost.until_settled().await;
@@ -246,4 +240,41 @@ async fn a_replica_that_has_left_with_its_region_returns_only_on_request() {
     keys::replicate(&cluster.kms(US), &eu, left).await;
     drop(folder.restore(&cluster, &EU_AS_NEW).await.done());
     assert_eq!(grants(&eu, left).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_folder_stops_the_replica_that_an_earlier_file_has_returned_unless_it_was_rescued() {
+    let folder = BackupFolder::create();
+    let mut lost = start(&REGIONS, &folder, SETTINGS).await;
+    let [left, rescued] = [keys::create_primary(&lost.kms(US)).await, keys::create_primary(&lost.kms(AP)).await];
+    keys::replicate(&lost.kms(US), &lost.kms(EU), &left).await;
+    keys::replicate(&lost.kms(AP), &lost.kms(EU), &rescued).await;
+    let before = folder.back_up(&lost, EU, "before").await;
+
+    remove_and_add_eu(&mut lost).await;
+    drop(lost.cli(&["region", "remove", AP, "--yes", "--lose-keys"]).await.done());
+    drop(folder.restore(&lost, &["--to", EU, "--yes"]).await.done());
+    keys::state_becomes(&lost.kms(EU), &rescued, &KeyState::Enabled).await;
+    lost.until_settled().await;
+
+    let cluster = lose(lost, &[US, EU], &folder, Way::NewInstallation).await;
+    drop(folder.restore(&cluster, &AS_NEW).await.done());
+    drop(before.restore(&cluster, &EU_AS_NEW).await.done());
+    assert_eq!(keys::state(&cluster.kms(EU), &left).await, Some(KeyState::Enabled));
+    for _ in 0..2 {
+        drop(folder.restore(&cluster, &EU_AS_NEW).await.done());
+        assert_eq!(keys::state(&cluster.kms(EU), &left).await, Some(KeyState::PendingDeletion));
+        assert_eq!(keys::state(&cluster.kms(EU), &rescued).await, Some(KeyState::Enabled));
+    }
+}
+
+/// Removes eu-west-1, and adds it again with an empty disk and its former folder.
+async fn remove_and_add_eu(cluster: &mut Installed) {
+    drop(cluster.cli(&["region", "remove", EU, "--yes"]).await.done());
+    assert_eq!(cluster.ended(EU).code(), Some(64));
+    std::fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
+    cluster.add(EU).await;
+    assert!(cluster.stop(EU).success());
+    cluster.serve_http();
+    cluster.start_again(EU).await;
 }

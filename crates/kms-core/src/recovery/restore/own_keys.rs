@@ -43,11 +43,13 @@ impl OwnKeys<'_> {
     #[must_use]
     pub fn is_hit_by(&self, removal: &Removal) -> bool {
         match removal {
-            Removal::Key(key_id) | Removal::Grant(key_id, _) | Removal::Tag(key_id, _) | Removal::Import(key_id, _) => {
-                self.has(key_id)
-            }
+            Removal::Key(key_id)
+            | Removal::Departure(key_id)
+            | Removal::Grant(key_id, _)
+            | Removal::Tag(key_id, _)
+            | Removal::Import(key_id, _) => self.has(key_id),
             Removal::Alias(account, name) => self.has_alias(account, name),
-            Removal::Tombstones | Removal::Departure(_) => false,
+            Removal::Tombstones => false,
         }
     }
 
