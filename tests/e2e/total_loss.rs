@@ -250,6 +250,7 @@ async fn a_later_folder_stops_the_replica_that_an_earlier_file_has_returned_unle
     keys::replicate(&lost.kms(US), &lost.kms(EU), &left).await;
     keys::replicate(&lost.kms(AP), &lost.kms(EU), &rescued).await;
     let before = folder.back_up(&lost, EU, "before").await;
+    lost.kms(EU).update_key_description().key_id(&left).description("last").send().await.unwrap();
 
     remove_and_add_eu(&mut lost).await;
     drop(lost.cli(&["region", "remove", AP, "--yes", "--lose-keys"]).await.done());
@@ -266,6 +267,8 @@ async fn a_later_folder_stops_the_replica_that_an_earlier_file_has_returned_unle
         assert_eq!(keys::state(&cluster.kms(EU), &left).await, Some(KeyState::PendingDeletion));
         assert_eq!(keys::state(&cluster.kms(EU), &rescued).await, Some(KeyState::Enabled));
     }
+    let described = cluster.kms(EU).describe_key().key_id(&left).send().await.unwrap();
+    assert_eq!(described.key_metadata.unwrap().description.unwrap(), "last", "its owner may keep the replica");
 }
 
 /// Removes eu-west-1, and adds it again with an empty disk and its former folder.

@@ -147,7 +147,7 @@ impl Findings {
         };
     }
 
-    /// Adds a replica that had left the lost cluster, unless a newer source has shown a later replica of its key.
+    /// Adds a replica that had left the lost cluster, unless the Region or a newer source has its key.
     pub(super) fn add_departed(&mut self, key_id: String) {
         if !self.mentions(&key_id) {
             self.left.insert(key_id);

@@ -136,11 +136,11 @@ impl Sending<'_> {
         while keys.peek().is_some() {
             let (mut request, mut epochs, mut bytes) = (RestoreKeysRequest::default(), BTreeSet::new(), 0);
             let mut destroyed = BTreeSet::new();
+            let mut departed = BTreeSet::new();
             while let Some((mut key, grants_after)) = keys.next_if(|_| bytes < BYTES_PER_CALL) {
                 let (all, key_id) = (key.grants.len(), key.record.key_id);
                 if self.has_left_lost_cluster(&key) {
-                    findings.add_departed(key_id.to_string());
-                    continue;
+                    departed.insert(key_id.to_string());
                 }
                 if self.source.backup.source.has_destroyed(&key) && !self.options.brought_back.contains(&key_id) {
                     destroyed.insert(key_id.to_string());
@@ -168,16 +168,17 @@ impl Sending<'_> {
             }
             request.landmarks = directory.and_then(|(it, _)| landmarks(it, epochs));
             let mut answer = self.ask(request, self.agreed.is_some()).await?;
-            // A plan is made before the Region has the tombstones. A destroyed key matters only if the Region has it.
+            // A plan is made before the Region has the tombstones. A destroyed or departed key matters only if the Region has it.
             let is_there = |key: &RestoredKey| matches!(key.fate(), KeyFate::Exists | KeyFate::Completes);
-            answer.keys.retain(|key| is_there(key) || !destroyed.contains(&key.key_id));
+            let is_gone = |key: &RestoredKey| destroyed.contains(&key.key_id) || departed.contains(&key.key_id);
+            answer.keys.retain(|key| is_there(key) || !is_gone(key));
             findings.add(answer);
+            departed.into_iter().for_each(|key_id| findings.add_departed(key_id));
         }
         Ok(())
     }
 
-    /// Returns whether the Region will skip a replica that has left with it. It cannot say so in a plan, which is made before
-    /// it has the tombstones.
+    /// Returns whether a replica had left the lost cluster with its Region, and the operator does not ask for it.
     fn has_left_lost_cluster(&self, key: &KeyBackup) -> bool {
         let is_wanted = self.options.brought_back.contains(&key.record.key_id);
         self.source.is_foreign && self.source.backup.source.has_departed(key) && !is_wanted

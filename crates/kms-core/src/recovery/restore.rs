@@ -265,9 +265,16 @@ impl Restorer {
 
     /// Returns whether a replica had left the lost cluster with its Region. A new cluster has no history of that, and cannot
     /// know whether another Region's backup has the key. So only an operator brings such a replica back.
-    fn has_left_lost_cluster(&self, record: &KeyRecord, present: &Present<'_>) -> bool {
-        let departure = present.regional.removal(&Removal::Departure(record.key_id));
-        self.terms.new_cluster && has_departed(record, departure) && !self.terms.brought_back.contains(&record.key_id)
+    fn has_left_lost_cluster(&self, record: &KeyRecord, Present { regional, .. }: &Present<'_>) -> bool {
+        let departure = regional.removal(&Removal::Departure(record.key_id));
+        if !self.terms.new_cluster || !has_departed(record, departure) {
+            return false;
+        }
+
+        // If another source has returned this replica, a caller may keep it. It then needs its last properties.
+        let lineage = regional.key(&record.key_id).and_then(|stored| regional.stamps(stored).lineage);
+        let has_returned = lineage.is_some_and(|lineage| Some(lineage.began) <= departure);
+        !has_returned && !self.terms.brought_back.contains(&record.key_id)
     }
 
     /// Returns the epoch in this cluster for a text of the backup.
