@@ -86,7 +86,7 @@ fn every_subcommand_for_incidents_has_valid_examples_of_itself() {
 }
 
 #[test]
-fn good_lines_are_accepted_and_bad_ones_refused() {
+fn good_lines_are_accepted() {
     for good in [
         "meridian dev --regions us-east-1,eu-west-1 --latency 50 --day-length 1s --port 9700",
         "meridian dev --quota keys_per_account=5 --quota aliases_per_key=2",
@@ -144,6 +144,10 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
     ] {
         parse(good).unwrap_or_else(|error| panic!("{good}: {error}"));
     }
+}
+
+#[test]
+fn bad_lines_are_refused() {
     for bad in [
         "meridian",
         "meridian dev --regions us",
