@@ -9,6 +9,7 @@ use aws_sdk_kms::types::KeyState;
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually, keys, refused};
+use serde_json::json;
 use std::env::temp_dir;
 
 const SETTINGS: &str = "self_restore = true\nrecipients = [\"any\"]\n";
@@ -194,17 +195,17 @@ async fn changes_that_the_lost_cluster_had_skipped_are_named_on_a_new_installati
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_has_left_with_its_region_returns_only_on_request() {
+async fn a_replica_that_has_left_with_its_region_returns_only_with_a_last_copy_and_unusable() {
     let folder = BackupFolder::create();
     let mut lost = start(&REGIONS, &folder, SETTINGS).await;
     let mut key_ids = Vec::new();
-    for _ in 0..3 {
-        let key_id = keys::create_primary(&lost.kms(US)).await;
-        keys::replicate(&lost.kms(US), &lost.kms(EU), &key_id).await;
+    for primary in [US, AP, US] {
+        let key_id = keys::create_primary(&lost.kms(primary)).await;
+        keys::replicate(&lost.kms(primary), &lost.kms(EU), &key_id).await;
         grant(&lost.kms(EU), &key_id).await;
         key_ids.push(key_id);
     }
-    let [left, wanted, replicated_again] = &key_ids[..] else { unreachable!() };
+    let [left, last_copy, replicated_again] = &key_ids[..] else { unreachable!() };
     let before = folder.back_up(&lost, EU, "before").await;
 
     remove_and_add_eu(&mut lost).await;
@@ -212,33 +213,32 @@ async fn a_replica_that_has_left_with_its_region_returns_only_on_request() {
     keys::replicate(&lost.kms(US), &lost.kms(EU), replicated_again).await;
     lost.until_settled().await;
 
-    // The Region's own restore comes first, so no other one has shown yet who holds the keys.
+    // Nothing shows yet that the backup of ap-southeast-1 has survived.
     let cluster = lose(lost, &REGIONS, &folder, Way::NewInstallation).await;
-    let report = folder.restore(&cluster, &[&EU_AS_NEW[..], &["--output", "json"]].concat()).await.done().json();
-    let mut skipped = [left, wanted];
-    skipped.sort();
-    assert_eq!(report["restored"]["keys_no_longer_held"], serde_json::json!(skipped), "{report}");
-    for region in [US, AP] {
-        drop(folder.restore(&cluster, &["--to", region, "--new-cluster", "--yes"]).await.done());
+    drop(folder.restore(&cluster, &AS_NEW).await.done());
+    let as_json = ["--to", EU, "--new-cluster", "--output", "json"];
+    for (consent, member) in [(&[][..], "plan"), (&["--yes"], "restored")] {
+        let report = folder.restore(&cluster, &[&as_json[..], consent].concat()).await.json();
+        let found = ["keys_no_longer_held", "keys_pending_deletion"].map(|name| report[member][name].clone());
+        assert_eq!(found, [json!([left]), json!([last_copy])], "{report}");
     }
+    drop(folder.restore(&cluster, &["--to", AP, "--new-cluster", "--yes"]).await.done());
     for source in [&folder, &before] {
         drop(source.restore(&cluster, &EU_AS_NEW).await.done());
     }
     cluster.until_settled().await;
 
     let eu = cluster.kms(EU);
-    assert_eq!(keys::state(&cluster.kms(US), left).await, Some(KeyState::Enabled));
     assert_eq!(error_for(&eu, left).await, "NotFoundException");
+    assert_eq!(keys::state(&eu, last_copy).await, Some(KeyState::PendingDeletion));
+    assert_eq!(keys::state(&cluster.kms(AP), last_copy).await, Some(KeyState::Enabled));
     assert_eq!(keys::state(&eu, replicated_again).await, Some(KeyState::Enabled));
     assert_eq!(grants(&eu, replicated_again).await, [""; 0]);
-
-    drop(folder.restore(&cluster, &[&EU_AS_NEW[..], &["--destroyed", wanted]].concat()).await.done());
-    assert_eq!(keys::state(&eu, wanted).await, Some(KeyState::Enabled));
-    assert_eq!(error_for(&eu, left).await, "NotFoundException");
 
     // A new replica gets nothing of the one that has left.
     keys::replicate(&cluster.kms(US), &eu, left).await;
     drop(folder.restore(&cluster, &EU_AS_NEW).await.done());
+    assert_eq!(keys::state(&eu, left).await, Some(KeyState::Enabled));
     assert_eq!(grants(&eu, left).await, [""; 0]);
 }
 

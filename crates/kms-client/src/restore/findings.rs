@@ -142,16 +142,11 @@ impl Findings {
             KeyFate::Completes => self.existing.remove(&key_id) | self.completing.insert(key_id),
             KeyFate::Exists | KeyFate::Unspecified => self.existing.insert(key_id),
             KeyFate::Destroyed => self.destroyed.insert(key_id),
+            // A newer source has had the Region's present replica.
+            KeyFate::Left if self.existing.contains(&key_id) => false,
             KeyFate::Left => self.left.insert(key_id),
             KeyFate::NoMaterial => self.without_material.insert(key_id),
         };
-    }
-
-    /// Adds a replica that had left the lost cluster, unless the Region or a newer source has its key.
-    pub(super) fn add_departed(&mut self, key_id: String) {
-        if !self.mentions(&key_id) {
-            self.left.insert(key_id);
-        }
     }
 
     fn add_item(&mut self, item: RestoredItem) {

@@ -6,6 +6,7 @@ use kms_core::control::ControlChange;
 use kms_core::control::identity::{IdentityChange, NameId};
 use kms_core::recovery::backup::{KeyBackup, SharedBackup};
 use kms_core::recovery::restore::{Answer, Batch, Preference, ReplicaName, SharedItem};
+use kms_core::regional::Removal;
 use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
 use kms_proto::backup_codec::{encode_header, encode_key, encode_loss_record, encode_removals, encode_shared};
 use kms_proto::cluster::v1::{
@@ -136,15 +137,17 @@ impl Sending<'_> {
         while keys.peek().is_some() {
             let (mut request, mut epochs, mut bytes) = (RestoreKeysRequest::default(), BTreeSet::new(), 0);
             let mut destroyed = BTreeSet::new();
-            let mut departed = BTreeSet::new();
+            let mut departures = Vec::new();
             while let Some((mut key, grants_after)) = keys.next_if(|_| bytes < BYTES_PER_CALL) {
                 let (all, key_id) = (key.grants.len(), key.record.key_id);
-                if self.has_left_lost_cluster(&key) {
-                    departed.insert(key_id.to_string());
-                }
-                if self.source.backup.source.has_destroyed(&key) && !self.options.brought_back.contains(&key_id) {
+                let source = &self.source.backup.source;
+                let is_destroyed = source.has_destroyed(&key) && !self.options.brought_back.contains(&key_id);
+                let is_succeeded = source.has_departed(&key) && findings.returning.contains(key_id.as_str());
+                if is_destroyed || is_succeeded && key.part == 0 {
                     destroyed.insert(key_id.to_string());
                 }
+                let departure = source.removals.get_key_value(&Removal::Departure(key_id));
+                departures.extend(departure.map(|(removal, stamp)| (removal.clone(), *stamp)));
                 key.grants.retain(|grant| directory.is_none_or(|(it, taken)| it.keeps_grantee(grant, taken)));
                 findings.grants_left_out += (all - key.grants.len()) as u64;
                 epochs.extend(key.grants.iter().map(|grant| grant.names).chain([key.record.policy_names]));
@@ -167,21 +170,17 @@ impl Sending<'_> {
                 }
             }
             request.landmarks = directory.and_then(|(it, _)| landmarks(it, epochs));
+            if !departures.is_empty() {
+                request.removals = Some(encode_removals(&departures));
+            }
             let mut answer = self.ask(request, self.agreed.is_some()).await?;
-            // A plan is made before the Region has the tombstones. A destroyed or departed key matters only if the Region has it.
+            // A plan is made before the Region has the tombstones. A destroyed key matters only if the Region has it, and so
+            // does a departed replica whose successor returns from a newer source.
             let is_there = |key: &RestoredKey| matches!(key.fate(), KeyFate::Exists | KeyFate::Completes);
-            let is_gone = |key: &RestoredKey| destroyed.contains(&key.key_id) || departed.contains(&key.key_id);
-            answer.keys.retain(|key| is_there(key) || !is_gone(key));
+            answer.keys.retain(|key| is_there(key) || !destroyed.contains(&key.key_id));
             findings.add(answer);
-            departed.into_iter().for_each(|key_id| findings.add_departed(key_id));
         }
         Ok(())
-    }
-
-    /// Returns whether a replica had left the lost cluster with its Region, and the operator does not ask for it.
-    fn has_left_lost_cluster(&self, key: &KeyBackup) -> bool {
-        let is_wanted = self.options.brought_back.contains(&key.record.key_id);
-        self.source.is_foreign && self.source.backup.source.has_departed(key) && !is_wanted
     }
 
     async fn ask(&self, content: RestoreKeysRequest, changes: bool) -> Result<RestoreKeysResponse> {

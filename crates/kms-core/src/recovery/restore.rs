@@ -7,6 +7,7 @@
 //! later settings.
 
 mod addition;
+mod departure;
 mod diverged;
 mod imports;
 mod key_set;
@@ -30,8 +31,7 @@ pub use step::{Action, Step};
 use crate::control::{ControlBody, ControlState, FormatLevel, RecoveryBody};
 use crate::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use crate::recovery::merge::is_destroyed;
-use crate::recovery::set_aside::has_departed;
-use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal};
+use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, KeyMaterialId, NameEpoch, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use step::Draft;
@@ -67,6 +67,8 @@ pub struct Terms {
     pub preference: Option<Preference>,
     /// See [`Source::lost_imports`].
     pub lost_imports: BTreeMap<KeyMaterialId, Timestamp>,
+    /// The source's [`Removal::Departure`]s of the offered keys. A plan is made before the store has them.
+    pub departures: BTreeMap<KeyId, Stamp>,
 }
 
 impl Terms {
@@ -87,6 +89,7 @@ impl Terms {
             answers: BTreeMap::new(),
             preference: None,
             lost_imports: BTreeMap::new(),
+            departures: BTreeMap::new(),
         }
     }
 
@@ -198,7 +201,7 @@ impl Restorer {
 
         let step = match key.record.is_multi_region() {
             true if self.terms.keys_only => None,
-            true if self.has_left_lost_cluster(&key.record, present) => {
+            true if self.stays_departed(&key.record, present) => {
                 report.fate = Fate::Left;
                 None
             }
@@ -261,20 +264,6 @@ impl Restorer {
         is_outweighed
             || is_destroyed(stamps.of(&Property::State), destroyed)
             || is_unreported && !self.terms.brought_back.contains(key_id)
-    }
-
-    /// Returns whether a replica had left the lost cluster with its Region. A new cluster has no history of that, and cannot
-    /// know whether another Region's backup has the key. So only an operator brings such a replica back.
-    fn has_left_lost_cluster(&self, record: &KeyRecord, Present { regional, .. }: &Present<'_>) -> bool {
-        let departure = regional.removal(&Removal::Departure(record.key_id));
-        if !self.terms.new_cluster || !has_departed(record, departure) {
-            return false;
-        }
-
-        // If another source has returned this replica, a caller may keep it. It then needs its last properties.
-        let lineage = regional.key(&record.key_id).and_then(|stored| regional.stamps(stored).lineage);
-        let has_returned = lineage.is_some_and(|lineage| Some(lineage.began) <= departure);
-        !has_returned && !self.terms.brought_back.contains(&record.key_id)
     }
 
     /// Returns the epoch in this cluster for a text of the backup.

@@ -10,7 +10,7 @@ use crate::control::{
 use crate::disable::DisableOrder;
 use crate::recovery::lost_versions::versions_of;
 use crate::recovery::restore::{Addition, Offered};
-use crate::regional::{KeyRecord, Lifecycle, LocalMaterial, Property, Removal, Stamp};
+use crate::regional::{KeyRecord, Lifecycle, LocalMaterial, Property, Removal};
 use kms_types::{KeyId, KeyMaterialId, Origin, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,11 +95,6 @@ pub(crate) fn ended_in(region: &RegionName, control: &ControlState) -> impl Iter
             None
         }
     })
-}
-
-/// Returns whether a key resource is from before its Region's `departure`, the stamp of a [`Removal::Departure`].
-pub(crate) fn has_departed(record: &KeyRecord, departure: Option<Stamp>) -> bool {
-    departure.is_some_and(|departure| record.created_at <= departure.time())
 }
 
 /// Returns whether a caller has deleted the last replica of a key that a Region had before its present one.

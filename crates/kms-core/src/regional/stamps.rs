@@ -234,8 +234,8 @@ pub enum Removal {
     Tag(KeyId, String),
     /// A withdrawn import whose tombstone has left the [`KeyStamps`]. It counts as it did there.
     Import(KeyId, KeyMaterialId),
-    /// A replica that has left with its Region. No caller has deleted it, so it may still return as a last copy. The control
-    /// log decides that, and this tombstone takes its place in a new cluster. Needs format level 11.
+    /// A replica that has left with its Region. No caller has deleted it, so it may still return as a last copy. Only a
+    /// restore into a new cluster reads this tombstone. Needs format level 11.
     Departure(KeyId),
 }
 

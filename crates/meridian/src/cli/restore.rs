@@ -67,8 +67,8 @@ pub(crate) struct RestoreArgs {
     keys_only: bool,
     /// Restore a single-Region key although it was destroyed after the backup, or a multi-Region key that an earlier
     /// version recorded as deleted when its Region was removed. Also restores imported material that the plan
-    /// skips as deleted, a lost key that waits for the backup of a Region that its residency rule allows, and with
-    /// --new-cluster a replica that had left with its Region. May be repeated.
+    /// skips as deleted, and a lost key that waits for the backup of a Region that its residency rule allows. May be
+    /// repeated.
     #[arg(long, value_name = "KEY-ID", value_parser = key_id)]
     destroyed: Vec<KeyId>,
     /// For a key that the restore asks about: the backup and the Region have the same replica, so the later change wins.

@@ -16,7 +16,7 @@ pub enum Fate {
     Exists,
     /// The key was destroyed on purpose after the backup.
     Destroyed,
-    /// The Region no longer holds the multi-Region key, and other Regions did when it left.
+    /// The multi-Region key exists, but this Region no longer holds it.
     Left,
     /// The key was still being created, so the backup has no material of it.
     NoMaterial,

@@ -8,7 +8,6 @@ use crate::control::identity::{IdentityState, Meant};
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::legacy::{Kinship, obstacle_to_succession};
 use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed};
-use crate::recovery::set_aside::has_departed;
 use crate::regional::{
     AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
     RegionalChange, RegionalState, Removal, Stamp,
@@ -25,12 +24,7 @@ impl Restorer {
         removals: &[(Removal, Stamp)],
         regional: &RegionalState,
     ) -> (Vec<KeyReport>, Option<RegionalBody>) {
-        // In a new cluster a departure counts as a deletion too, because an earlier backup may have returned the replica.
-        let deletions = removals.iter().filter_map(|(removal, stamp)| match removal {
-            Removal::Departure(key_id) if self.terms.new_cluster => Some((Removal::Key(*key_id), *stamp)),
-            _ => None,
-        });
-        let cells = Cells::of_removals(removals.iter().cloned().chain(deletions));
+        let cells = Cells::of_removals(removals.iter().cloned().chain(self.deletions_of(removals)));
         let rows = regional.merged_rows(&cells, GrantRange::default()).unwrap_or_default();
         let mut reports = BTreeMap::new();
         for row in &rows {
@@ -60,13 +54,8 @@ impl Restorer {
             stamps.mark_adopted();
         }
 
-        // A replica that has returned as a last copy still has the key state from before its departure.
-        let departure = present.regional.removal(&Removal::Departure(key_id)).filter(|_| self.terms.new_cluster);
-        if is_destroyed(stamps.of(&Property::State), departure) && !has_departed(&key.record, departure) {
-            stamps.own.extend(departure.map(|departure| (Property::State, departure.next_step())));
-        }
-
         let mut record = KeyRecord::clone(&key.record);
+        self.follow_departure(&mut record, &mut stamps, present);
         let stored = present.regional.key(&key_id);
         record.policy_names = match stored.filter(|stored| self.terms.new_cluster && stored.policy == record.policy) {
             // The epoch in a new cluster depends on the time of the restore.

@@ -1,10 +1,10 @@
 //! What a restore reads, and the order in which it returns. The command, the node and the simulation all follow it.
 
+use super::departure::has_departed;
 use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::recovery::backup::{KeyBackup, SharedBackup, Vouchers};
 use crate::recovery::legacy::{Generation, LostImports};
 use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed, keep_greater};
-use crate::recovery::set_aside::has_departed;
 use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::cmp::Reverse;
@@ -53,7 +53,8 @@ impl Source {
     /// Returns whether the source itself shows that one of its replicas has left with the Region.
     #[must_use]
     pub fn has_departed(&self, key: &KeyBackup) -> bool {
-        has_departed(&key.record, self.removals.get(&Removal::Departure(key.record.key_id)).copied())
+        let departure = self.removals.get(&Removal::Departure(key.record.key_id));
+        departure.is_some_and(|departure| has_departed(&key.record, *departure))
     }
 
     /// Adds the tombstones of another source.

@@ -11,7 +11,8 @@ use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
 use kms_core::control::LossRecord;
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{Answer, Preference, Stamping, Terms};
-use kms_proto::backup_codec::{BackupHeader, decode_header, decode_key, decode_shared, signed_bytes};
+use kms_core::regional::{Removal, Stamp};
+use kms_proto::backup_codec::{BackupHeader, decode_header, decode_key, decode_removals, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
 use kms_store::StoreError;
@@ -221,7 +222,18 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         answers: answers(request)?,
         preference: request.prefers_backup.map(|it| if it { Preference::Backup } else { Preference::Region }),
         lost_imports: request.lost_imports.iter().map(lost_import).collect::<Result<_, _>>()?,
+        departures: departures(request)?,
     })
+}
+
+fn departures(request: &pb::RestoreKeysRequest) -> Result<BTreeMap<KeyId, Stamp>, Status> {
+    let removals = request.removals.as_deref().map(decode_removals).transpose();
+    let removals = removals.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let departures = removals.into_iter().flatten().filter_map(|(removal, stamp)| match removal {
+        Removal::Departure(key_id) => Some((key_id, stamp)),
+        _ => None,
+    });
+    Ok(departures.collect())
 }
 
 fn lost_import(lost: &pb::LostImport) -> Result<(KeyMaterialId, Timestamp), Status> {

@@ -108,8 +108,7 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
     add(
         &found.left,
         NAMED_MAX,
-        "multi-Region keys are no longer held by the Region and are skipped; replicate those again that it should hold, \
-         or name one with --destroyed if no Region of a new cluster has it",
+        "multi-Region keys are no longer held by the Region and are skipped; replicate those again that it should hold",
     );
     add(
         &found.without_material,
