@@ -74,6 +74,12 @@ fn wrong_command_lines_are_refused() {
     let answer = cli::run(&["status", "--port", &ports::free_base().to_string()]);
     assert_eq!(answer.code, 69, "{answer:?}");
     assert!(answer.stderr.contains("no development cluster"), "{answer:?}");
+
+    // The commands after a failed `eval` must not reach the user's real account.
+    let port = ports::free_base();
+    let answer = cli::run(&["dev", "env", "--port", &port.to_string()]);
+    assert_eq!((answer.code, answer.stdout.lines().last()), (69, Some("false")), "{answer:?}");
+    assert!(answer.stdout.contains(&format!("export AWS_ENDPOINT_URL=http://127.0.0.1:{port}\n")), "{answer:?}");
 }
 
 fn is_alive(pid: i32) -> bool {

@@ -81,6 +81,14 @@ impl Environment {
         Ok(environment)
     }
 
+    /// Returns an environment in which AWS's tools and `meridian` fail, unless a cluster starts at this base port.
+    #[must_use]
+    pub fn without_cluster(base_port: u16, kms_only: bool) -> Self {
+        let mut environment = Self { set: Vec::new(), unset: vec!["MERIDIAN_CLUSTER"] };
+        environment.point_to(&format!("http://127.0.0.1:{base_port}"), kms_only);
+        environment
+    }
+
     /// Marks this as the environment of the cluster's own command. The pytest plugin then always uses that cluster, and
     /// compares the seed with its project's.
     #[must_use]
@@ -94,19 +102,22 @@ impl Environment {
         self.set.push((name.to_owned(), value.to_string()));
     }
 
-    fn add_endpoints(&mut self, cluster: &RuntimeFile, kms_only: bool) -> anyhow::Result<()> {
+    fn point_to(&mut self, front_door: &str, kms_only: bool) {
         if kms_only {
-            self.put("AWS_ENDPOINT_URL_KMS", &cluster.front_door);
+            self.put("AWS_ENDPOINT_URL_KMS", front_door);
         } else {
-            self.put("AWS_ENDPOINT_URL", &cluster.front_door);
+            self.put("AWS_ENDPOINT_URL", front_door);
             self.unset.extend(OWN_ENDPOINTS);
         }
         // Vault's seal reads only this one.
-        self.put("AWS_KMS_ENDPOINT", &cluster.front_door);
+        self.put("AWS_KMS_ENDPOINT", front_door);
         for name in AGAINST_ENDPOINTS {
             self.put(name, false);
         }
+    }
 
+    fn add_endpoints(&mut self, cluster: &RuntimeFile, kms_only: bool) -> anyhow::Result<()> {
+        self.point_to(&cluster.front_door, kms_only);
         if PROXIES.into_iter().any(|name| variable(name).is_some()) {
             self.set.extend(without_proxy("127.0.0.1"));
         }

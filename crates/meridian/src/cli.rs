@@ -62,9 +62,9 @@ struct Arguments {
 }
 
 const HELP: &str = "\
-Try it (three Regions on this machine, until you press Ctrl-C):
-  meridian dev --demo
-  eval \"$(meridian dev env)\" && aws kms create-key --multi-region
+Try it:
+  meridian dev --demo                                 three Regions on this machine, until Ctrl-C
+  meridian dev -- aws kms create-key --multi-region   one command, against a cluster of its own
 
 Exit codes:
   0 done   1 refused, failed or found a fault   2 wrong command line

@@ -305,15 +305,26 @@ async fn serve(
 }
 
 fn print_environment(port: u16, args: &ProgramArgs) -> anyhow::Result<()> {
-    let cluster = runtime_file::read(port)?.ok_or_else(|| super::cluster::none_running(port))?;
-    let Environment { set, unset } = args.environment(&cluster, port)?;
+    let find = || args.environment(&runtime_file::read(port)?.ok_or_else(|| super::cluster::none_running(port))?, port);
+    let found = find();
+    match &found {
+        Ok(environment) => print_for_shell(environment),
+        Err(_) => {
+            // `eval` succeeds for no output, and the next commands would reach the user's real account.
+            print_for_shell(&Environment::without_cluster(port, args.kms_only));
+            output::line("false");
+        }
+    }
+    found.map(drop)
+}
+
+fn print_for_shell(Environment { set, unset }: &Environment) {
     for (name, value) in set {
-        output::line(format_args!("export {name}={}", shell_quote(&value)));
+        output::line(format_args!("export {name}={}", shell_quote(value)));
     }
     for name in unset {
         output::line(format_args!("unset {name}"));
     }
-    Ok(())
 }
 
 fn shell_quote(value: &str) -> String {
