@@ -23,10 +23,11 @@ def is_refusal(error: Exception) -> bool:
 
 
 class Regions:
-    """Clients of all Regions, or only of the first one."""
+    """Clients of all Regions with the default one first, or only of that one."""
 
     def __init__(self, fails_over: bool = True) -> None:
-        names = os.environ["MERIDIAN_REGIONS"].split(",")
+        home = os.environ.get("AWS_REGION")
+        names = sorted(os.environ["MERIDIAN_REGIONS"].split(","), key=lambda name: name != home)
         self.clients = {}
         for name in names if fails_over else names[:1]:
             endpoint = os.environ["MERIDIAN_ENDPOINT_" + name.upper().replace("-", "_")]

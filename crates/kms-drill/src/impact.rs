@@ -114,6 +114,7 @@ impl Before {
     /// # Errors
     /// Fails when a Region does not list its keys or aliases.
     pub(crate) async fn read(stage: &Stage, region: &RegionName) -> anyhow::Result<Self> {
+        stage.journal.say(&format!("The drill reads who has used {region}, which can take a minute."));
         let mut elsewhere = Elsewhere::default();
         for other in others(stage, region) {
             let mut pages = keys::pages(&stage.operator, other, true);
