@@ -155,6 +155,8 @@ type Session<'a> = Box<dyn FnOnce(Running) -> LocalBoxFuture<'a, anyhow::Result<
 
 /// Longest start of the whole cluster.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest latency between Regions with which a cluster is known to start in that time.
+const LATENCY_TO_START: Duration = Duration::from_millis(300);
 /// A start that takes longer may be that of a copied cluster, whose Regions elect no leader. Also the pause between
 /// two checks.
 const COPY_SUSPECTED: Duration = Duration::from_secs(1);
@@ -251,6 +253,7 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
         doors: &mut doors,
         supervisor: &mut supervisor,
         faults,
+        latency,
         joining: JoinSet::new(),
         calls,
     };
@@ -296,6 +299,8 @@ struct Cluster<'a> {
     doors: &'a mut Doors,
     supervisor: &'a mut Supervisor,
     faults: Faults,
+    /// The latency with which the Regions start.
+    latency: Duration,
     /// Regions that were added and have not been ready yet; each ends with whether it is.
     joining: JoinSet<(RegionName, bool)>,
     calls: mpsc::Receiver<Call>,
@@ -363,7 +368,8 @@ impl Cluster<'_> {
                 Some(ready) = waiting.join_next() => {
                     let (region, ready) = ready?;
                     if !ready {
-                        return Err(self.start_failure(&region, "was not ready in time"));
+                        let cause = if self.latency > LATENCY_TO_START { ", probably because of --latency" } else { "" };
+                        return Err(self.start_failure(&region, &format!("was not ready in time{cause}")));
                     }
                 }
             }
