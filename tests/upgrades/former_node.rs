@@ -4,8 +4,8 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, binary};
 use std::path::Path;
 
-/// The first format level whose release has revocations, and reports the fingerprints that a replacement reads.
-pub(crate) const REVOCATIONS_FROM: u64 = 9;
+/// The oldest format level that this is tried with.
+pub(crate) const TRIED_FROM: u64 = 9;
 
 /// Replaces a node of a released version while only one Region runs the version under test.
 pub(crate) async fn loses_its_certificate(released: &Path) {

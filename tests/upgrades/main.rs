@@ -44,7 +44,7 @@ fn main() -> ExitCode {
                     runtime.block_on(outdated::undoes_no_request(binary, level));
                     say("upgrades: a stale folder and an older copy undo no request that the cluster knows of");
                 }
-                if level >= former_node::REVOCATIONS_FROM {
+                if level >= former_node::TRIED_FROM {
                     runtime.block_on(former_node::loses_its_certificate(binary));
                     say("upgrades: a node that is replaced during the upgrade loses its certificate");
                 }
