@@ -240,7 +240,9 @@ def each_hint_names_its_cause() -> None:
 
 @claim
 def only_the_cluster_gets_more_open_files() -> None:
-    limits = "sh -c 'echo own $(ulimit -Sn); grep \"open files\" /proc/$PPID/limits'"
+    # The cluster lowers its own limit while it starts the program, which may run before that has ended.
+    raised = 'for _ in $(seq 50); do grep -q "open files  *999" /proc/$PPID/limits && break; sleep 0.1; done'
+    limits = f"sh -c 'echo own $(ulimit -Sn); {raised}; grep \"open files\" /proc/$PPID/limits'"
     for start, code in ((DEV, 0), ("meridian chaos run short.toml --regions us-east-1", 1)):
         output = shows(new_shell(), f"ulimit -Sn 256; ulimit -Hn 999; {start} -- {limits}", "own 256", code=code)
         holds("Max open files 999 999" in " ".join(output.split()), output)
