@@ -199,22 +199,20 @@ fn a_loss_is_certain_if_the_request_has_failed_over_or_nothing_was_served() {
     assert_eq!(verdict(&[failed(US, 3_000, 1), failed(US, 11_000, 2), ok(US, 12_000, 3)]), "broken");
 }
 
+/// Returns the verdict of a job whose first run has made one call, and whose second run these.
+fn of_second_run(calls: &[Call]) -> &'static str {
+    let second = calls.iter().map(|call| Call { run: 2, ..call.clone() });
+    verdict_of_job(&second.chain([ok(US, 100, 1)]).collect::<Vec<_>>())
+}
+
 #[test]
 fn a_job_with_a_failed_call_must_be_served_as_often_as_one_without() {
-    let of_second_run = |calls: &[Call]| {
-        let second = calls.iter().map(|call| Call { run: 2, ..call.clone() });
-        verdict_of_job(&second.chain([ok(US, 100, 1)]).collect::<Vec<_>>())
-    };
     assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(US, 3_010, 3)]), "broken");
     assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(US, 3_010, 3), ok(US, 3_020, 4)]), "kept");
 }
 
 #[test]
 fn a_job_that_skips_a_record_and_fails_over_for_the_next_one_does_not_pass() {
-    let of_second_run = |calls: &[Call]| {
-        let second = calls.iter().map(|call| Call { run: 2, ..call.clone() });
-        verdict_of_job(&second.chain([ok(US, 100, 1)]).collect::<Vec<_>>())
-    };
     assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(EU, 3_010, 3)]), "not tried");
     assert_eq!(of_second_run(&[failed(US, 3_000, 2), ok(EU, 3_010, 3), ok(EU, 3_020, 4)]), "kept");
 
