@@ -4,9 +4,6 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, binary};
 use std::path::Path;
 
-/// The oldest format level that this is tried with.
-pub(crate) const TRIED_FROM: u64 = 9;
-
 /// Replaces a node of a released version while only one Region runs the version under test.
 pub(crate) async fn loses_its_certificate(released: &Path) {
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);

@@ -4,6 +4,7 @@
 //! This suite has no libtest harness, which would count a suite that cannot run as passed.
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
+mod departure;
 mod former_node;
 mod later_use;
 mod load;
@@ -28,6 +29,8 @@ use traces::Traces;
 
 /// Time under load between two steps.
 const BETWEEN: Duration = Duration::from_secs(2);
+/// The oldest format level with which changes of the members are tried.
+const MEMBERS_TRIED_FROM: u64 = 9;
 
 fn main() -> ExitCode {
     let mut tested = 0;
@@ -44,9 +47,11 @@ fn main() -> ExitCode {
                     runtime.block_on(outdated::undoes_no_request(binary, level));
                     say("upgrades: a stale folder and an older copy undo no request that the cluster knows of");
                 }
-                if level >= former_node::TRIED_FROM {
+                if level >= MEMBERS_TRIED_FROM {
                     runtime.block_on(former_node::loses_its_certificate(binary));
                     say("upgrades: a node that is replaced during the upgrade loses its certificate");
+                    runtime.block_on(departure::is_recorded_when_the_upgrade_is_finished(binary));
+                    say("upgrades: a replica that left with its Region does not return in a new cluster");
                 }
                 say(&format!("upgrades: {} passed", version.name));
                 tested += 1;

@@ -97,7 +97,7 @@ impl Baseline {
             .chain(gone)
             .chain(later)
             .chain(bases)
-            .chain(self.tombstones(regional, control))
+            .chain(lacking_tombstones(&self.region, regional, control))
             .collect()
     }
 
@@ -121,22 +121,6 @@ impl Baseline {
         change(regional, cells)
     }
 
-    /// Gives the store the destructions and departures that only the control log has, so that its backups have them if the cluster is lost.
-    fn tombstones(&self, regional: &RegionalState, control: &ControlState) -> Vec<RegionalBody> {
-        if control.format_level() < FormatLevel::STAMPS {
-            return Vec::new();
-        }
-        let destroyed = control.destroyed_in(&self.region).into_iter().map(|(key_id, at)| (Removal::Key(key_id), at));
-        let recorded = destroyed.chain(ended_in(&self.region, control));
-        let dropped = regional.removal(&Removal::Tombstones);
-        let is_lacking = |(removal, at): &(Removal, Timestamp)| {
-            let (Removal::Key(key_id) | Removal::Departure(key_id)) = removal else { return false };
-            regional.key(key_id).is_none() && regional.removal(removal).is_none() && dropped < Some(Stamp::at(*at))
-        };
-        let lacking: Vec<_> = recorded.filter(is_lacking).map(|(removal, at)| (removal, Stamp::end_of(at))).collect();
-        lacking.chunks(ROWS_PER_COMMAND).map(|some| Cells::of_removals(some.iter().cloned()).into()).collect()
-    }
-
     /// Destroys the single-Region keys that exist here although the control log has their destruction on record.
     fn destroyed(&self, regional: &RegionalState, control: &ControlState) -> impl Iterator<Item = RegionalBody> {
         let holds = |(key_id, at): &(KeyId, Timestamp)| {
@@ -148,6 +132,24 @@ impl Baseline {
             .filter(holds)
             .map(|(key_id, _)| RegionalBody::DestroyRecorded(key_id))
     }
+}
+
+/// Returns the commands that give a store the destructions and departures that only the control log has. Its backups then
+/// have them if the cluster is lost. A higher format level can add some.
+#[must_use]
+pub fn lacking_tombstones(region: &RegionName, regional: &RegionalState, control: &ControlState) -> Vec<RegionalBody> {
+    if control.format_level() < FormatLevel::STAMPS {
+        return Vec::new();
+    }
+    let destroyed = control.destroyed_in(region).into_iter().map(|(key_id, at)| (Removal::Key(key_id), at));
+    let recorded = destroyed.chain(ended_in(region, control));
+    let dropped = regional.removal(&Removal::Tombstones);
+    let is_lacking = |(removal, at): &(Removal, Timestamp)| {
+        let (Removal::Key(key_id) | Removal::Departure(key_id)) = removal else { return false };
+        regional.key(key_id).is_none() && regional.removal(removal).is_none() && dropped < Some(Stamp::at(*at))
+    };
+    let lacking: Vec<_> = recorded.filter(is_lacking).map(|(removal, at)| (removal, Stamp::end_of(at))).collect();
+    lacking.chunks(ROWS_PER_COMMAND).map(|some| Cells::of_removals(some.iter().cloned()).into()).collect()
 }
 
 /// Returns the commands that hold dates of a store that may lack changes.
