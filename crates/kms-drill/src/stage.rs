@@ -10,9 +10,16 @@ use kms_client::{Client, ClientError, RaftRole, Role};
 use kms_proto::cluster::v1::UserName;
 use kms_types::RegionName;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Begins the user agent of a drill's calls, which tells them from those of applications in the audit log.
 pub(crate) const AGENT: &str = kms_client::readiness::DRILL_AGENT;
+
+/// Time for which Regions that answer may report a problem before a drill refuses to begin. One late probe makes a peer
+/// unreachable until the next one, which happens on a long link that loses packets.
+const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+/// Pause between two readings in that time.
+const READING_PAUSE: Duration = Duration::from_millis(200);
 
 /// Everything that the steps of a drill use.
 pub(crate) struct Stage {
@@ -45,8 +52,7 @@ impl Stage {
         host: Arc<dyn Host>,
         settings: Settings,
     ) -> anyhow::Result<Self> {
-        let statuses = operator.statuses().await?;
-        check_health(&statuses)?;
+        let statuses = once_healthy(SETTLES_WITHIN, || operator.statuses()).await?;
         let key = DrilledKey::find(&operator, &settings.key).await?;
         let suffix = uuid::Uuid::new_v4().simple().to_string();
         let suffix = suffix.get(..8).unwrap_or_default();
@@ -152,6 +158,27 @@ impl Stage {
     }
 }
 
+/// Returns the first statuses that show a healthy cluster.
+async fn once_healthy<Reading>(
+    within: Duration,
+    mut read: impl FnMut() -> Reading,
+) -> Result<Vec<StatusAnswer>, ClientError>
+where
+    Reading: Future<Output = Result<Vec<StatusAnswer>, ClientError>>,
+{
+    let until = tokio::time::Instant::now() + within;
+    loop {
+        let statuses = read().await?;
+        let Err(problem) = check_health(&statuses) else { return Ok(statuses) };
+
+        let all_answer = statuses.iter().all(|(_, answer)| answer.is_ok());
+        if !all_answer || tokio::time::Instant::now() >= until {
+            return Err(problem);
+        }
+        tokio::time::sleep(READING_PAUSE).await;
+    }
+}
+
 /// Checks that every Region answers and takes part, and that one leads. A drill on an impaired cluster could end it.
 fn check_health(answers: &[StatusAnswer]) -> Result<(), ClientError> {
     let refuse = |reason: String| Err(unavailable(format!("{reason}; a drill needs a healthy cluster")));
@@ -195,5 +222,20 @@ mod tests {
         }
         let silent = (region("eu-west-1"), Err(ClientError::new(ErrorKind::Unavailable, "silence")));
         assert!(check_health(&[silent]).unwrap_err().to_string().starts_with("silence"));
+    }
+
+    #[tokio::test]
+    async fn a_drill_begins_after_a_late_probe_but_not_with_a_broken_link() {
+        for (late_probes, within, begins) in [(1, Duration::from_secs(60), true), (usize::MAX, READING_PAUSE, false)] {
+            let mut readings = 0;
+            let read = || {
+                let reachable = readings >= late_probes;
+                readings += 1;
+                let peers = vec![PeerStatus { region: "us-east-1".to_owned(), reachable, ..Default::default() }];
+                let status = RegionStatus { raft_role: RaftRole::Leader, peers, ..Default::default() };
+                std::future::ready(Ok(vec![(RegionName::parse("eu-west-1").unwrap(), Ok(status))]))
+            };
+            assert_eq!(once_healthy(within, read).await.is_ok(), begins);
+        }
     }
 }
