@@ -79,13 +79,8 @@ impl ControlState {
     #[must_use]
     pub fn may_join(&self, key_id: &KeyId, region: &RegionName) -> bool {
         self.histories.get(key_id).is_some_and(|history| {
-            let registered_at = self.region(region).map(|entry| entry.registered_at);
-            // A Region also registers again after the loss of its root key, so the time alone proves no departure.
-            let left = history.ends_in(region).map(|(mark, _)| mark).max().filter(|last| {
-                let is_deleted =
-                    self.journal.get(&last.index).is_some_and(|it| it.change == SharedChange::RemoveReplica);
-                Some(last.at) < registered_at && !is_deleted
-            });
+            let last = history.ends_in(region).max_by_key(|(mark, _)| *mark);
+            let left = last.filter(|last| self.is_departure(region, *last)).map(|(mark, _)| mark);
             let is_needed = |left: Mark| {
                 // This Region could have joined in place of one whose source was restored first. Only the journal shows
                 // that no caller has deleted its replica.
@@ -100,6 +95,20 @@ impl ControlState {
             };
             history.awaits(region) || left.is_some_and(is_needed)
         })
+    }
+
+    /// Returns whether a replica has ended at this entry because its Region left, and the Region has joined again.
+    fn is_departure(&self, region: &RegionName, (mark, end): (Mark, HoldingEnd)) -> bool {
+        let change = self.journal.get(&mark.index).map(|entry| entry.change);
+        // The journal has no entry for the leader's release of replicas. It needs no clock, which may have been wrong.
+        let is_shown = self.journal_covers(mark.index) && change.is_none_or(|it| it == SharedChange::ChangeMembers);
+        if is_shown && end == HoldingEnd::ReplicaRemoved && self.format_level >= FormatLevel::STABLE {
+            return self.takes_keys(region);
+        }
+
+        // A Region also registers again after the loss of its root key, so the time alone proves no departure.
+        let has_registered = self.region(region).is_some_and(|entry| mark.at < entry.registered_at);
+        has_registered && change != Some(SharedChange::RemoveReplica)
     }
 
     /// Returns the stamp with which a replica begins. Whatever a source has from before belongs to an earlier replica.

@@ -8,7 +8,7 @@ use crate::control::{
 use crate::recovery::behind::{Knowledge, change, later_in_log};
 use crate::recovery::legacy::migrated_expiries;
 use crate::recovery::lost_versions;
-use crate::recovery::merge::{Cells, Replica, is_destroyed, later_replica};
+use crate::recovery::merge::{Cells, Replica, later_replica};
 use crate::recovery::restore::{Addition, Offered};
 use crate::recovery::set_aside::{follows_deletion, is_set_aside};
 use crate::regional::{
@@ -159,16 +159,28 @@ impl Place<'_> {
         if let Some(rule) = rule {
             return Some(Task::Forbidden(rule.name.clone()));
         }
+        if let (None, Some(set), Some(record)) = (&step, set, record)
+            && !is_held
+            && self.has_needless_clock(set, record)
+        {
+            return Some(Task::Submit(RegionalBody::AwaitReplicaDeletion(*key_id)));
+        }
         let step = step?;
         Some(self.task_for(step, *key_id, set, record).unwrap_or(Task::Wait))
     }
 
-    /// Returns the task that applies the latest order to disable the key, or returns it to a control log that lacks it.
+    /// Returns whether a primary key counts down to its deletion although it has replicas. Its clock starts while a restore has
+    /// made another Region the primary one, before a later source returns that role.
+    fn has_needless_clock(&self, set: &KeySet, record: &KeyRecord) -> bool {
+        let has_replicas = set.primary == *self.region && set.replicas().next().is_some();
+        has_replicas && set.primary_claim.is_some() && matches!(record.lifecycle, Lifecycle::PendingDeletion { .. })
+    }
+
+    /// Returns the task that applies the latest order to disable the key, or returns it to a control log that lacks it. The
+    /// resource of a former replica returns its order too, because the order binds the successor.
     fn exchange_disable_order(&self, set: &KeySet, record: &KeyRecord) -> Option<Task> {
-        if set.holders.get(self.region)?.added_at != record.created_at {
-            return None;
-        }
-        if let Some(order) = set.pending_order(self.regional, record) {
+        let is_held = set.holders.get(self.region)?.added_at == record.created_at;
+        if is_held && let Some(order) = set.pending_order(self.regional, record) {
             let body = RegionalBody::ApplyDisableOrder(set.key_id, order);
             return (record.lifecycle != Lifecycle::Creating).then_some(Task::Submit(body));
         }
@@ -218,6 +230,9 @@ impl Place<'_> {
 
     fn creation(&self, set: &KeySet, holder: &Holder, mut kept: KeptProperties) -> Task {
         let mut listed = self.control.beginning(&set.key_id, self.region, holder);
+        if self.has_returned_from_store(holder) {
+            listed = Stamp::UNKNOWN;
+        }
         if let Some(stamps) = &mut kept.stamps {
             // A replica that has returned from a backup began before the control log added it again.
             listed = listed.min(stamps.base);
@@ -242,6 +257,12 @@ impl Place<'_> {
             stamps.mark_awaited();
         }
         Task::Submit(creation(set, holder.added_at, kept, listed))
+    }
+
+    /// Returns whether the control log has added a replica again that was set aside. Only the store knows when it began.
+    fn has_returned_from_store(&self, holder: &Holder) -> bool {
+        let lacks_stamps = holder.kept.as_ref().is_some_and(|kept| kept.stamps.is_none());
+        lacks_stamps && holder.status != HolderStatus::Ready && self.control.format_level() >= FormatLevel::STAMPS
     }
 
     /// Returns `None` if the step has to wait.
@@ -380,8 +401,11 @@ impl Place<'_> {
             HolderStatus::Ready => self.lost_properties(set)?,
         };
         // The control log has gone back to before a deletion that this store has carried out.
-        let state = kept.stamps.as_ref().map_or(Stamp::UNKNOWN, |stamps| stamps.of(&Property::State));
-        kept.enabled &= !is_destroyed(state, self.regional.removal(&Removal::Key(set.key_id)));
+        if let Some(stamps) = &kept.stamps {
+            let replica = Replica::new(holder.added_at, stamps.base, stamps.lineage);
+            let destroyed = self.regional.removal(&Removal::Key(set.key_id));
+            kept.enabled &= !replica.is_destroyed(stamps.of(&Property::State), destroyed);
+        }
         // Earlier versions refuse a store with a disabled key that waits for an import.
         kept.enabled |= set.is_external() && self.control.format_level() < FormatLevel::COPIES;
         Some(kept)

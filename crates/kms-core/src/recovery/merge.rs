@@ -185,13 +185,6 @@ impl Cells {
     }
 }
 
-/// Returns whether a destruction with the stamp `destroyed` holds against a key state with the stamp `state`. A key state
-/// of unknown age may be that of a later replica.
-#[must_use]
-pub fn is_destroyed(state: Stamp, destroyed: Option<Stamp>) -> bool {
-    state != Stamp::UNKNOWN && destroyed.is_some_and(|destroyed| destroyed >= state)
-}
-
 /// Returns the time for the stamps of a request. It is not before the last time that the control log has from this
 /// Region, so that a new machine with a slow clock does not lose against the store that it replaces.
 #[must_use]

@@ -30,7 +30,6 @@ pub use step::{Action, Step};
 
 use crate::control::{ControlBody, ControlState, FormatLevel, RecoveryBody};
 use crate::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
-use crate::recovery::merge::is_destroyed;
 use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, KeyMaterialId, NameEpoch, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -262,7 +261,7 @@ impl Restorer {
         let is_outweighed = destroyed.is_some() && self.yields_to_any_destruction(record, present.control);
         let is_unreported = present.regional.is_unreported(key_id) && destroyed.is_none();
         is_outweighed
-            || is_destroyed(stamps.of(&Property::State), destroyed)
+            || stamps.is_destroyed(record, destroyed)
             || is_unreported && !self.terms.brought_back.contains(key_id)
     }
 

@@ -6,8 +6,7 @@ use super::losses::versions;
 use super::{Excuse, Offsets, World};
 use kms_core::control::{KeySet, MaterialVersion};
 use kms_core::recovery::backup::KeyBackup;
-use kms_core::recovery::merge::is_destroyed;
-use kms_core::regional::{KeyRecord, Property, RegionalState, Removal, Stamp};
+use kms_core::regional::{KeyRecord, RegionalState, Removal, Stamp};
 use kms_types::KeyId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -109,7 +108,12 @@ impl World {
 
     fn restored<'a>(&self, sources: impl Iterator<Item = &'a Arc<Backup>> + Clone) -> Result<Self, String> {
         let mut world = self.unattended();
-        let all_facts = |world: &Self| world.keys.iter().map(|key_id| world.facts(key_id)).collect::<Vec<_>>();
+        // A void key has no facts, but the next pass may give it a later key state.
+        let all_facts = |world: &Self| {
+            let is_stored =
+                |key_id| Vec::from_iter((0..world.sites.len()).map(|at| world.resource(at, key_id).is_some()));
+            world.keys.iter().map(|key_id| (world.facts(key_id), is_stored(key_id))).collect::<Vec<_>>()
+        };
         for _ in 0..PASSES_MAX {
             let before = all_facts(&world);
             for source in sources.clone() {
@@ -155,6 +159,6 @@ impl World {
     fn is_void(&self, at: usize, record: &KeyRecord) -> bool {
         let store = &self.sites[at].disk.regional;
         let tombstone = store.removal(&Removal::Key(record.key_id));
-        record.state().is_pending_deletion() && is_destroyed(store.stamps(record).of(&Property::State), tombstone)
+        record.state().is_pending_deletion() && store.stamps(record).is_destroyed(record, tombstone)
     }
 }

@@ -112,6 +112,8 @@ impl World {
     pub(super) fn acknowledge(&mut self, at: usize, key_id: KeyId, body: RegionalBody) -> bool {
         let before = self.sites[at].disk.regional.key(&key_id).cloned();
         let was_waiting = before.as_ref().is_some_and(|record| record.lacks_import());
+        let store = &self.sites[at].disk.regional;
+        let waited_disabled = before.as_ref().is_some_and(|record| store.stamps(record).waits_disabled);
         let is_former = before.is_some() && self.resource(at, &key_id).is_none();
         if !self.submit(at, body.clone()) {
             return false;
@@ -164,8 +166,10 @@ impl World {
                 if was_waiting {
                     self.lift_orders(at, key_id);
                 }
-                let is_lifted =
-                    |it: &Withdrawal| was_waiting && matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed);
+                // An import into a key that was not disabled sets no key state, so it outranks no destruction.
+                let is_lifted = |it: &Withdrawal| {
+                    was_waiting && *it == Withdrawal::Disabled || waited_disabled && *it == Withdrawal::Destroyed
+                };
                 self.allow(at, key_id, |it| *it == Withdrawal::Import(material_id) || is_lifted(it));
             }
             _ => {}

@@ -195,6 +195,72 @@ pub fn backups_of_two_replicas(order: [usize; 2]) -> Result<(), String> {
     world.converge()
 }
 
+/// A backup is made after the control log has deleted a key, and before the store has destroyed it. A new cluster gets it
+/// and an earlier one, in this `order`.
+pub fn backup_during_a_destruction(order: [usize; 2]) -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    let key_id = world.keys[0];
+    world.back_up(0);
+    world.ask(0, Request::Delete, 0);
+    world.now = world.now.plus(World::day().days(WINDOW_DAYS));
+    assert!(world.do_due(0, None));
+    // The Region proposes the deletion, and gets no further turn before the backup.
+    assert!(world.step(0, &key_id) || !world.in_flight.is_empty());
+    for sent in std::mem::take(&mut world.in_flight) {
+        world.commit(&sent)?;
+    }
+    world.follow(0, &world.latest.clone());
+    assert!(world.latest.state.key_set(&key_id).is_none() && world.sites[0].disk.regional.key(&key_id).is_some());
+    world.back_up(0);
+
+    world.lose_cluster()?;
+    order.into_iter().try_for_each(|number| world.restore_backup(number))?;
+    assert!(world.encrypts_with(0, &key_id).is_none());
+    world.converge()
+}
+
+/// A caller replicates a restored key, and later deletes that replica. No request had set its key state before. A new cluster
+/// gets the backups from before and after the deletion, in this `order`.
+pub fn deleted_replica_of_a_restored_key(order: [usize; 2]) -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    let key_id = world.keys[0];
+    world.back_up(0);
+    world.lose_cluster()?;
+    world.restore_backup(0)?;
+    world.ask(0, Request::Replicate(1), 0);
+    world.back_up(1);
+    world.ask(1, Request::Delete, 0);
+    world.now = world.now.plus(World::day().days(WINDOW_DAYS));
+    world.settle()?;
+    world.back_up(1);
+
+    world.lose_cluster()?;
+    order.into_iter().try_for_each(|number| world.restore_backup(number))?;
+    assert!(world.encrypts_with(1, &key_id).is_none());
+    Ok(())
+}
+
+/// A Region leaves while the leader's clock is behind the replica's last change. A new cluster gets the backups from before and
+/// after that, and then the first one again.
+pub fn departure_with_a_slow_clock() -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    let key_id = world.keys[0];
+    world.ask(0, Request::Replicate(1), 0);
+    let before = world.now.plus(World::day().days(1));
+    world.now = before.plus(World::day().days(1));
+    world.ask(1, Request::Enable, 0);
+    world.back_up(1);
+
+    let after = std::mem::replace(&mut world.now, before);
+    world.remove_and_add(1)?;
+    world.now = world.now.max(after).plus(World::day().days(1));
+    world.back_up(1);
+    world.lose_cluster()?;
+    [0, 1, 0].into_iter().try_for_each(|number| world.restore_backup(number))?;
+    assert!(world.encrypts_with(1, &key_id).is_none());
+    Ok(())
+}
+
 impl World {
     /// Returns a cluster in which the second Region has made a backup of a new replica. It has then started from a copy with
     /// the former one, and has acknowledged requests.

@@ -58,3 +58,20 @@ fn a_deleted_replica_gives_no_access_to_its_successor_in_a_new_cluster() -> Resu
     scenarios::backups_of_two_replicas([0, 1])?;
     scenarios::backups_of_two_replicas([1, 0])
 }
+
+#[test]
+fn a_key_that_was_being_destroyed_does_not_return_usable() -> Result<(), String> {
+    scenarios::backup_during_a_destruction([0, 1])?;
+    scenarios::backup_during_a_destruction([1, 0])
+}
+
+#[test]
+fn a_departed_replica_does_not_stay_usable_because_the_leader_had_a_slow_clock() -> Result<(), String> {
+    scenarios::departure_with_a_slow_clock()
+}
+
+#[test]
+fn a_deleted_replica_of_a_restored_key_does_not_return_usable() -> Result<(), String> {
+    scenarios::deleted_replica_of_a_restored_key([1, 2])?;
+    scenarios::deleted_replica_of_a_restored_key([2, 1])
+}

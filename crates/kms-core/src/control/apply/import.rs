@@ -2,9 +2,12 @@
 //! that imported them. The material itself never enters the log.
 
 use super::{Step, put};
-use crate::control::{Activation, ControlState, KeySet, MaterialVersion, OfferImportedMaterial, Refusal, ReportImport};
+use crate::control::{
+    Activation, ControlState, FormatLevel, KeySet, MaterialVersion, OfferImportedMaterial, Refusal, ReportImport,
+};
 use kms_types::{KeyId, KeyMaterialId, KeySpec, RegionName, RotationType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 impl ControlState {
     pub(super) fn offer_imported_material(
@@ -25,9 +28,13 @@ impl ControlState {
         if let Some(staged) = set.staged() {
             return Err(Refusal::PendingRotation { pending: staged.material_id });
         }
+
+        // A restore orders versions by their times. A proposal can overtake another one, and a clock can be behind.
+        let after_last = set.materials.last().map(|last| last.created_at.plus(Duration::from_millis(1)));
+        let earliest = after_last.filter(|_| self.format_level >= FormatLevel::STABLE).unwrap_or_default();
         set.materials.push(MaterialVersion {
             material_id: body.material_id,
-            created_at: at,
+            created_at: at.max(earliest),
             // Becomes current by RotateKeyOnDemand only.
             rotation_type: if is_first { None } else { Some(RotationType::OnDemand) },
             boxes: BTreeMap::new(),

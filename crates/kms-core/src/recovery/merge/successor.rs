@@ -72,6 +72,13 @@ impl Replica {
         self.lineage.began.time()
     }
 
+    /// Returns whether a destruction holds against this replica with the key state of this stamp. A key state that no request
+    /// has set is as old as the replica.
+    pub(crate) fn is_destroyed(self, state: Stamp, destroyed: Option<Stamp>) -> bool {
+        let set_at = if state == Stamp::UNKNOWN { self.lineage.began } else { state };
+        destroyed.is_some_and(|destroyed| destroyed >= set_at)
+    }
+
     /// Returns whether the stamps allow that a caller has created this replica after the other one.
     pub(crate) fn may_be_later_than(self, other: Self) -> bool {
         !other.is_beginning_recorded() || other.lineage.began < self.lineage.began
@@ -134,6 +141,12 @@ impl Replica {
 }
 
 impl KeyStamps {
+    /// Returns whether a destruction with the stamp `destroyed` holds against the key resource that has these stamps.
+    #[must_use]
+    pub fn is_destroyed(&self, record: &KeyRecord, destroyed: Option<Stamp>) -> bool {
+        Replica::of(record, self).is_destroyed(self.of(&Property::State), destroyed)
+    }
+
     /// Returns the stamps of a source. If it has recovered a replica without stamps, only `listed` shows when that one began.
     pub(crate) fn dated(&self, record: &KeyRecord) -> Cow<'_, Self> {
         let mut stamps = Cow::Borrowed(self);

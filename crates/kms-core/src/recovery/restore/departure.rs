@@ -5,7 +5,6 @@
 
 use super::{Present, Restorer};
 use crate::control::KeySet;
-use crate::recovery::merge::is_destroyed;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Removal, Stamp};
 use kms_types::{KeyId, KeyMaterialId, limits};
 
@@ -38,8 +37,10 @@ impl Restorer {
         if has_departed(record, departure) {
             let window_days = *limits::DELETION_WINDOW_DAYS.start();
             record.lifecycle = Lifecycle::PendingDeletion { deletion_date: departure.time(), window_days };
-            stamps.own.insert(Property::State, departure.next_step());
-        } else if is_destroyed(stamps.of(&Property::State), Some(departure)) {
+            // The leader's clock gave the departure its time, and may have been behind the Region's.
+            let last = departure.max(stamps.of(&Property::State));
+            stamps.own.insert(Property::State, last.next_step());
+        } else if stamps.is_destroyed(record, Some(departure)) {
             // The lost cluster has rescued this replica afterwards, with the key state from before.
             stamps.own.insert(Property::State, departure.next_step().next_step());
         }

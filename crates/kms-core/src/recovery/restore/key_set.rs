@@ -1,6 +1,7 @@
 //! What a restore changes in the key set of a multi-Region key.
 
 use super::addition::addressed;
+use super::settings::plan_disable_order;
 use super::step::Draft;
 use super::{Action, Addition, Consent, Fate, KeyReport, Obstacle, Offer, Offered, Present, Restorer, Step};
 use crate::control::{
@@ -81,11 +82,14 @@ impl Restorer {
         let is_holder = holder.is_some() || joins;
         let settings = is_holder.then(|| self.plan_settings((saved, record), set, offer.consent, control, report));
         let merge = is_holder.then(|| self.plan_rows(offer, rows, existing, present, report));
+        let order = is_holder.then(|| plan_disable_order((saved, &rows.1), set, offer.consent, control, report));
+        // The order comes first, because the merge may enable the key.
+        let order = order.flatten().filter(|_| holder.is_some());
         if let Some(body) = addition {
             report.add_addition(&body, set, record);
             // A refused version keeps no revocation from the key resource.
             let rows = merge.flatten().filter(|step| existing.is_some() && !step.needs_material());
-            return self.plan_addition(body, set, offer.key, present, report).or(rows);
+            return order.or(self.plan_addition(body, set, offer.key, present, report)).or(rows);
         }
         let Some(holder) = holder else {
             // Without an obstacle the source would count as merged, and a folder would drop it.
@@ -94,7 +98,7 @@ impl Restorer {
         };
         let installation = self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control);
         let withdrawal = self.plan_withdrawal((saved, &rows.1), set, offer.consent, present, report);
-        installation.or(merge.flatten()).or(settings.flatten()).or(withdrawal)
+        order.or(installation).or(merge.flatten()).or(settings.flatten()).or(withdrawal)
     }
 
     /// Returns whether the source of a Region that does not hold the key may have material that the holders lack.
@@ -393,10 +397,12 @@ fn forbidding(control: &ControlState, saved: &KeySet, record: &KeyRecord, region
 }
 
 /// Returns whether any holder has tried its boxes with its present keys. Until then, nothing shows which material it lacks.
+/// A holder that was given up does not count, because it will open no box.
 fn has_opened_boxes(set: &KeySet, control: &ControlState) -> bool {
     set.holders.iter().any(|(region, holder)| {
         let has_tried = holder.status == HolderStatus::Ready || !holder.unopened.is_empty();
-        has_tried && control.region(region).is_some_and(|entry| entry.recovery.unconfirmed.is_none())
+        let is_confirmed = control.region(region).is_some_and(|entry| entry.recovery.unconfirmed.is_none());
+        has_tried && is_confirmed && control.takes_keys(region)
     })
 }
 

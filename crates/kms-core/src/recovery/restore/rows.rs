@@ -7,7 +7,7 @@ use crate::control::FormatLevel;
 use crate::control::identity::{IdentityState, Meant};
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::legacy::{Kinship, obstacle_to_succession};
-use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed};
+use crate::recovery::merge::{Cells, KeyCells, Replica};
 use crate::regional::{
     AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
     RegionalChange, RegionalState, Removal, Stamp,
@@ -63,10 +63,9 @@ impl Restorer {
             None => self.names(record.policy_names, present.control),
         };
         if self.terms.brought_back.contains(&key_id) {
-            let own = stored.map(|stored| present.regional.stamps(stored).of(&Property::State));
             let (state, destroyed) = (stamps.of(&Property::State), self.destruction(&key_id, present));
             // The operator's request is a later key state than the destruction.
-            if own.is_none_or(|own| is_destroyed(own, destroyed)) {
+            if stored.is_none_or(|stored| present.regional.stamps(stored).is_destroyed(stored, destroyed)) {
                 let last = state.max(destroyed.unwrap_or_default());
                 stamps.own.insert(Property::State, last.replaced_at(present.now));
                 record.lifecycle =

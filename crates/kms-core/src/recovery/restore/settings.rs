@@ -1,9 +1,9 @@
-//! What a restore changes in the settings that the holders of a key share: its rotation schedule, its primary Region, and
-//! which import waits for the next rotation.
+//! What a restore changes in the settings that the holders of a key share: its rotation schedule, its primary Region, the order
+//! to disable it, and which import waits for the next rotation.
 
 use super::step::Draft;
 use super::{Action, Addition, Consent, KeyReport, Offered, Present, Restorer, Step};
-use crate::control::{ControlBody, ControlState, FormatLevel, KeySet, MaterialVersion};
+use crate::control::{ControlBody, ControlState, FormatLevel, KeySet, MaterialVersion, RecoveryBody};
 use crate::regional::{KeyRecord, KeyStamps, Property};
 
 impl Restorer {
@@ -84,4 +84,24 @@ impl Restorer {
         let removed = kept.and_then(|stamps| stamps.own.get(&Property::Import(version.material_id)));
         self.terms.new_cluster && removed.is_some_and(|removed| removed.time() >= version.created_at)
     }
+}
+
+/// Plans the return of a source's order to disable the key. The source's key state may not carry the order yet, or may lose the
+/// merge. The step only takes access away, so it also runs if the plan did not show it.
+pub(super) fn plan_disable_order(
+    (saved, stamps): (&KeySet, &KeyStamps),
+    set: &KeySet,
+    consent: Consent,
+    control: &ControlState,
+    report: &mut KeyReport,
+) -> Option<Step> {
+    let order = saved.disable_order.max(stamps.disable_order);
+    if order <= set.disable_order || consent == Consent::NotAsked || control.format_level() < FormatLevel::APPLICATIONS
+    {
+        return None;
+    }
+
+    report.replaces = true;
+    let body = ControlBody::Recovery(RecoveryBody::ReturnDisableOrder(set.key_id, order));
+    Some(Step(Draft::Ready(Box::new(Action::Propose(body)))))
 }

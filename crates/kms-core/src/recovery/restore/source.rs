@@ -4,8 +4,8 @@ use super::departure::has_departed;
 use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::recovery::backup::{KeyBackup, SharedBackup, Vouchers};
 use crate::recovery::legacy::{Generation, LostImports};
-use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed, keep_greater};
-use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
+use crate::recovery::merge::{Cells, KeyCells, Replica, keep_greater};
+use crate::regional::{Lifecycle, Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,8 +46,9 @@ impl Source {
     /// Returns whether the source itself has the destruction of one of its keys.
     #[must_use]
     pub fn has_destroyed(&self, key: &KeyBackup) -> bool {
-        let state = key.stamps.as_ref().map(|stamps| stamps.of(&Property::State)).unwrap_or_default();
-        is_destroyed(state, self.removals.get(&Removal::Key(key.record.key_id)).copied())
+        let recorded = self.removals.get(&Removal::Key(key.record.key_id)).copied();
+        let destroyed = recorded.max(unrecorded_destruction(key));
+        key.stamps.as_ref().is_some_and(|stamps| stamps.is_destroyed(&key.record, destroyed))
     }
 
     /// Returns whether the source itself shows that one of its replicas has left with the Region.
@@ -88,12 +89,15 @@ impl Source {
         // The aliases of a destroyed key have left their earlier keys.
         let orphaned = self.keys.iter().filter(|key| !is_alive(key)).flat_map(|key| &key.aliases);
         let orphaned = orphaned.map(|it| (Removal::Alias(it.account, it.name.clone()), Stamp::at(it.updated_at)));
+        let unrecorded =
+            self.keys.iter().filter_map(|key| Some((Removal::Key(key.record.key_id), unrecorded_destruction(key)?)));
         let is_void = |removal: &Removal| matches!(removal, Removal::Key(key_id) if ids.contains(key_id));
         let removals: Vec<_> = self
             .removals
             .iter()
-            .filter(|(it, _)| !is_void(it))
             .map(|(it, at)| (it.clone(), *at))
+            .chain(unrecorded)
+            .filter(|(it, _)| !is_void(it))
             .chain(orphaned)
             .collect();
         let removals: Vec<_> = removals.chunks(REMOVALS_PER_BATCH).map(|some| Batch::Removals(some.to_vec())).collect();
@@ -101,6 +105,16 @@ impl Source {
         let distinct = self.keys.chunk_by(|one, next| one.record.key_id != next.record.key_id);
         shared.chain(removals).chain(distinct.flat_map(|keys| keys.chunks(KEYS_PER_BATCH)).flat_map(key_batches))
     }
+}
+
+/// Returns the tombstone that a store was about to write. The control log had deleted the replica when the backup was made.
+fn unrecorded_destruction(key: &KeyBackup) -> Option<Stamp> {
+    let mut holders = key.set.iter().flat_map(|set| set.holders.values());
+    let is_held = holders.any(|holder| holder.added_at == key.record.created_at);
+    if is_held || !matches!(key.record.lifecycle, Lifecycle::Deleting { .. }) || !key.record.is_multi_region() {
+        return None;
+    }
+    Some(key.stamps.as_ref()?.of(&Property::State).next_step())
 }
 
 /// Returns the first parts of all keys, then the second ones, and so on.

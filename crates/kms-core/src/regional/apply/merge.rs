@@ -2,7 +2,7 @@
 //! plan shows the same rows.
 
 use super::{Step, put};
-use crate::recovery::merge::{Cell, Cells, KeyCells, Replica, is_destroyed, keep_greater};
+use crate::recovery::merge::{Cell, Cells, KeyCells, Replica, keep_greater};
 use crate::regional::{
     GrantRange, GrantRecord, KeyRecord, Lifecycle, Merge, NewMaterial, Property, RegionalChange, RegionalRefusal,
     RegionalState, Removal, Stamp,
@@ -140,8 +140,10 @@ impl RegionalState {
     fn key_rows(&self, key: &KeyCells, removals: &mut BTreeMap<Removal, Stamp>, range: GrantRange) -> Step {
         let (key_id, mut key) = (key.key_id(), key.with_tombstones(|it| removals.get(it).copied()));
         let stored = self.key(&key_id).map(AsRef::as_ref);
-        let destroyed =
-            removals.get(&Removal::Key(key_id)).copied().filter(|it| is_destroyed(key.state.stamp, Some(*it)));
+        let destroyed = removals
+            .get(&Removal::Key(key_id))
+            .copied()
+            .filter(|it| key.replica().is_destroyed(key.state.stamp, Some(*it)));
         if stored.is_none() && destroyed.is_some() {
             return Ok(Vec::new());
         }

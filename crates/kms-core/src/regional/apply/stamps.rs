@@ -39,6 +39,8 @@ impl RegionalState {
         }
         for change in changes {
             match change {
+                // A renewed resource brings its stamps along too. Those of the former one must not replace them.
+                RegionalChange::PutKey(_) if matches!(body, RegionalBody::RenewReplica { .. }) => {}
                 RegionalChange::PutKey(record) => keys.entry(record.key_id).or_default().0 = Some(record),
                 RegionalChange::DeleteKey(key_id) => rows.extend(self.destruction(body, key_id)),
                 RegionalChange::DeleteAlias(account, name) => {

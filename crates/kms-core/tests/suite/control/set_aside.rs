@@ -1,5 +1,7 @@
 //! Only a caller's deletion destroys a replica at once.
 
+mod departed;
+mod disable_orders;
 mod gone_back;
 mod imported;
 mod successor;
@@ -21,6 +23,16 @@ struct Site {
     clocks: [Timestamp; 2],
     /// What the operator says in every restore.
     answer: Option<Answer>,
+}
+
+impl Log {
+    /// Commits a command of `a()`, whose clock shows another time than the others.
+    fn does_at(&mut self, at: Timestamp, body: ControlBody) {
+        self.now += 1;
+        let command = ControlCommand { proposal_id: ProposalId([9; 16]), region: a(), at, body };
+        let applied = self.state.apply(LogPosition { term: 1, index: self.now }, &command);
+        assert_eq!(applied.outcome, ControlOutcome::Done);
+    }
 }
 
 impl Site {
@@ -246,11 +258,8 @@ fn a_replica_that_a_leader_with_a_fast_clock_has_released_is_set_aside() {
     let mut site = Site::holding(b(), Origin::AwsKms);
     let begin = MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() };
     site.log.does(&a(), ControlBody::Membership(begin));
-    site.log.now += 1;
-    let body = ControlBody::Membership(MembershipBody::ReleaseReplicas { node_id: 2, keys: [key()].into() });
-    let release = ControlCommand { proposal_id: ProposalId([9; 16]), region: a(), at: at(1_000_000), body };
-    let applied = site.log.state.apply(LogPosition { term: 1, index: site.log.now }, &release);
-    assert_eq!(applied.outcome, ControlOutcome::Done);
+    let release = MembershipBody::ReleaseReplicas { node_id: 2, keys: [key()].into() };
+    site.log.does_at(at(1_000_000), ControlBody::Membership(release));
     site.log.does(&a(), ControlBody::Membership(MembershipBody::FinishRemoval { node_id: 2 }));
     assert!(site.settle() && site.has_material());
 }

@@ -5,9 +5,9 @@ use super::restored::{Backup, back_up, restore_all, rows};
 use super::*;
 use kms_core::control::{FormatLevel, KeptProperties};
 use kms_core::recovery::backup::KeyBackup;
-use kms_core::recovery::merge::{Cells, is_destroyed};
+use kms_core::recovery::merge::Cells;
 use kms_core::recovery::restore::Consent;
-use kms_core::regional::{NewGrant, Property, Resolution};
+use kms_core::regional::{NewGrant, Resolution};
 use kms_types::ImportType;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -202,8 +202,8 @@ fn restored(store: &Region, files: &[&Backup]) -> Region {
 /// Returns the keys that no tombstone covers. Any other one must be unusable: a merge destroys nothing.
 fn living(region: &Region) -> Vec<KeyBackup> {
     let is_living = |key: &KeyBackup| {
-        let (state, removal) = (region.state.stamps(&key.record).of(&Property::State), Removal::Key(key.record.key_id));
-        let is_destroyed = is_destroyed(state, region.state.removal(&removal));
+        let destroyed = region.state.removal(&Removal::Key(key.record.key_id));
+        let is_destroyed = region.state.stamps(&key.record).is_destroyed(&key.record, destroyed);
         assert!(!is_destroyed || key.record.state().is_pending_deletion(), "{key:?}");
         !is_destroyed
     };

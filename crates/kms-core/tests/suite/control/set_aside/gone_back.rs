@@ -437,3 +437,22 @@ fn a_waiting_period_begins_only_when_both_clocks_agree() {
         assert_eq!(site.state.key(&key()).unwrap().state(), state);
     }
 }
+
+#[test]
+fn a_restored_primary_key_stops_its_clock_when_it_has_replicas() {
+    let mut site = Site::new(a());
+    let before = site.log.state.clone();
+    site.create(Origin::AwsKms);
+    site.settle();
+    site.log.state = before;
+    site.log.does(&a(), site.return_command().unwrap());
+    site.settle();
+
+    let scheduled = ScheduleDeletion { key_id: key(), window_days: 7, deletion_date: Some(at(1_000_000)) };
+    edit(&mut site.state, RegionalBody::ScheduleDeletion(scheduled));
+    site.settle();
+    assert_eq!(site.state.key(&key()).unwrap().state(), KeyState::PendingDeletion);
+    site.log.replicate();
+    site.settle();
+    assert_eq!(site.state.key(&key()).unwrap().state(), KeyState::PendingReplicaDeletion);
+}

@@ -97,3 +97,14 @@ fn a_disabled_key_stays_disabled_if_the_log_loses_the_version_that_it_waits_for(
     site.settle();
     assert_eq!(site.state.key(&key()).unwrap().state(), KeyState::Disabled);
 }
+
+#[test]
+fn an_import_is_later_than_the_version_before_it_although_its_clock_is_behind() {
+    let mut site = Site::holding(a(), Origin::External);
+    let (key_id, material_id) = (key(), material(2));
+    let offer = OfferImportedMaterial { key_id, expected_epoch: 1, material_id, description: String::new() };
+    site.log.does_at(at(0), ControlBody::OfferImportedMaterial(offer));
+
+    let versions = &site.log.state.key_set(&key()).unwrap().materials;
+    assert!(versions[0].created_at < versions[1].created_at);
+}
