@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: meridian-agent
-          image: registry.example.net/meridian:0.5.0
+          image: registry.example.net/meridian:0.6.0
           # This makes it a sidecar, which starts before the application and stops after it.
           restartPolicy: Always
           args:

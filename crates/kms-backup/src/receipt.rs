@@ -47,7 +47,7 @@ impl Contents {
     }
 }
 
-/// Returns whether a file is one of those that were written or merged under its name. Versions before 1.0 kept no receipts,
+/// Returns whether a file is one of those that were written or merged under its name. Versions before 0.6 kept no receipts,
 /// so a file without receipts matches.
 ///
 /// # Errors

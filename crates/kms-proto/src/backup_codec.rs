@@ -44,7 +44,7 @@ pub struct BackupHeader {
     pub signing_key_id: Option<[u8; 32]>,
     /// The data key, sealed to the Region's own sealing key. Empty unless the Region restores itself from this file.
     pub region_data_key: Vec<u8>,
-    /// Whether the Region was `incomplete`. Before 1.0, only a Region that restores itself said so, and only in its folder.
+    /// Whether the Region was `incomplete`. Before 0.6, only a Region that restores itself said so, and only in its folder.
     pub is_partial: bool,
     /// The generations in its folder that it lacked, each with its ID and the bytes of its files. Unless the Region was
     /// waiting, an operator had given them up.

@@ -115,7 +115,7 @@ impl Reading {
         };
 
         let mut page = pages()?;
-        // A Region before version 1.0 ignores the range.
+        // A Region before version 0.6 ignores the range.
         page.found.retain(|found| (part.records.first..=part.records.last).contains(&found.event.head.sequence));
         if let Some(last) = page.found.last() {
             part.records.first = last.event.head.sequence.saturating_add(1);

@@ -24,7 +24,7 @@ struct Running {
     client: Client,
     region: RegionName,
     runtime: Handle,
-    /// The files of a Region before version 1.0, which does not describe its log and ignores ranges.
+    /// The files of a Region before version 0.6, which does not describe its log and ignores ranges.
     former_files: Option<LogFiles>,
     /// The last record that the Region had when it was opened. A search would otherwise sometimes find its own record.
     end: u64,

@@ -38,7 +38,7 @@ impl FormatLevel {
     pub const EVIDENCE: Self = Self(9);
     /// The level of version 0.5.
     pub const APPLICATIONS: Self = Self(10);
-    /// The level of version 1.0.
+    /// The level of version 0.6.
     pub const STABLE: Self = Self(11);
     /// The highest level that this version supports.
     pub const LATEST: Self = Self::STABLE;

@@ -37,7 +37,7 @@ impl Receipt {
 pub struct Coverage {
     /// The names and lengths of the files.
     pub files: Vec<(String, u64)>,
-    /// Their names and receipts. Versions before 1.0 have written none.
+    /// Their names and receipts. Versions before 0.6 have written none.
     pub receipts: Vec<(String, Receipt)>,
     /// The IDs of the generations, each with its last batch.
     pub positions: Vec<(u64, Reach)>,

@@ -100,7 +100,7 @@ impl Ledger {
     }
 
     /// Returns the last batch of a generation that this store has offered to the control log. `None` if another store has begun
-    /// the generation, or a version before 1.0, or if its files have no stamps. Only the others have receipts.
+    /// the generation, or a version before 0.6, or if its files have no stamps. Only the others have receipts.
     pub(super) fn reported(&self, generation: u64) -> Result<Option<u64>, StoreError> {
         Ok(self.numbers(Keyspace::Regional, &reported_row(generation, 0).key)?.map(|[batch]| batch))
     }

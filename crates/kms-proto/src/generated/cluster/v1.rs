@@ -310,7 +310,7 @@ pub struct StatusResponse {
     /// Keys that are set aside; see ListSetAside.
     #[prost(uint64, tag = "50")]
     pub set_aside_count: u64,
-    /// Keys whose deletion is scheduled, including primary keys that wait for their replicas. Absent before 1.0.
+    /// Keys whose deletion is scheduled, including primary keys that wait for their replicas. Absent before 0.6.
     #[prost(uint64, optional, tag = "320")]
     pub keys_pending_deletion: ::core::option::Option<u64>,
     /// The earliest of these deletions that has a date and is not held.
@@ -3117,7 +3117,7 @@ pub struct AuditFilter {
     /// Key ID.
     #[prost(string, tag = "1")]
     pub key_id: ::prost::alloc::string::String,
-    /// ARN, name, unique ID or access key ID. Since version 1.0 also a short form, such as role/Shop.
+    /// ARN, name, unique ID or access key ID. Since version 0.6 also a short form, such as role/Shop.
     #[prost(string, tag = "2")]
     pub principal: ::prost::alloc::string::String,
     /// The record's eventName, case-insensitive.
@@ -3154,7 +3154,7 @@ pub struct SearchAuditRequest {
     #[prost(message, optional, tag = "4")]
     pub grouping: ::core::option::Option<AuditGrouping>,
     /// Only these records. The search then continues after damage, returns no altered record, and names the holes. Every page
-    /// after which it can be continued has `next`, and the last one has `ended`. Regions before version 1.0 ignore it.
+    /// after which it can be continued has `next`, and the last one has `ended`. Regions before version 0.6 ignore it.
     #[prost(message, optional, tag = "5")]
     pub range: ::core::option::Option<AuditRange>,
 }
@@ -3750,7 +3750,7 @@ pub struct NodeSetting {
     /// The contents of these files, in order.
     #[prost(string, repeated, tag = "3")]
     pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Their names without directories, in the same order. Empty before 1.0.
+    /// Their names without directories, in the same order. Empty before 0.6.
     #[prost(string, repeated, tag = "4")]
     pub file_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

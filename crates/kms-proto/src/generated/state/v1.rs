@@ -2463,7 +2463,7 @@ pub struct BackupHeader {
     /// In a folder of a Region that restores itself: the data key once more, sealed to the Region's sealing key.
     #[prost(bytes = "vec", tag = "41")]
     pub region_data_key: ::prost::alloc::vec::Vec<u8>,
-    /// The Region was `incomplete`. Before 1.0, only the files of such a folder say so.
+    /// The Region was `incomplete`. Before 0.6, only the files of such a folder say so.
     #[prost(bool, tag = "42")]
     pub is_partial: bool,
     /// In such a folder: the generations that the store lacked. Unless it was waiting, an operator had given them up.
