@@ -10,6 +10,9 @@ pub(crate) async fn is_recorded_when_the_upgrade_is_finished(released: &Path) {
     let backups = BackupFolder::create();
     let mut lost = Installed::make_with(released, &REGIONS, &[]);
     lost.serve_http();
+    for region in REGIONS {
+        lost.configure(region, "\n[backup]\nrecipients = [\"any\"]\n");
+    }
     lost.start_all().await;
     lost.until_settled().await;
     let key_id = keys::create_primary(&lost.kms(US)).await;
