@@ -4,6 +4,16 @@ use super::*;
 use kms_core::recovery::restore::{self, Consent};
 
 impl Site {
+    /// Returns a replica in `b()` that has imported the version 1, which the primary Region lacks.
+    pub(super) fn replica_with_the_only_import() -> Self {
+        let mut site = Self::new(b());
+        site.create(Origin::External);
+        site.offer(1);
+        site.replicate_without_boxes();
+        site.import(1);
+        site
+    }
+
     /// Removes `b()`, and adds it again as the node 3. The leader's clock is `ahead` by these seconds during the removal.
     fn leave_and_join(&mut self, ahead: u64) {
         let begin = MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() };
@@ -21,11 +31,7 @@ impl Site {
 
 #[test]
 fn a_replica_that_is_set_aside_with_the_last_import_returns_with_its_grant() {
-    let mut site = Site::new(b());
-    site.create(Origin::External);
-    site.offer(1);
-    site.replicate_without_boxes();
-    site.import(1);
+    let mut site = Site::replica_with_the_only_import();
     edit(&mut site.state, grants::grant(NewGrant { key_id: key(), ..grants::new_grant(1) }));
     site.leave_and_join(0);
     assert!(site.settle());
@@ -53,11 +59,7 @@ fn a_backup_is_still_needed_while_the_only_holder_is_lost() {
 
 #[test]
 fn a_backup_returns_the_last_import_although_the_leader_had_a_fast_clock() {
-    let mut site = Site::new(b());
-    site.create(Origin::External);
-    site.offer(1);
-    site.replicate_without_boxes();
-    site.import(1);
+    let mut site = Site::replica_with_the_only_import();
     let backup = site.back_up();
     site.leave_and_join(1_000_000);
     site.lose_disk();

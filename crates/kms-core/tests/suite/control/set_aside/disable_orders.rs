@@ -68,11 +68,7 @@ fn a_replica_that_is_set_aside_passes_on_its_order_but_not_its_key_state() {
 
 #[test]
 fn a_renewed_replica_does_not_count_as_enabled_after_the_order_of_the_former_one() {
-    let mut site = Site::new(b());
-    site.create(Origin::External);
-    site.offer(1);
-    site.replicate_without_boxes();
-    site.import(1);
+    let mut site = Site::replica_with_the_only_import();
     site.log.does(&a(), ControlBody::DisableEverywhere(key()));
     site.settle();
 
