@@ -1,4 +1,4 @@
-//! Everything that versions 0.3 to 0.5 have stored stays usable: as it is, after the upgrade, and from their backups.
+//! Everything that versions 0.3 to 0.6 have stored stays usable: as it is, after the upgrade, and from their backups.
 
 use crate::earlier_data::vectors;
 use crate::lost_disk::lose_disk;
@@ -240,4 +240,14 @@ async fn the_data_of_version_0_5_stays_usable_through_the_upgrade() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_folder_and_the_backup_file_of_version_0_5_each_restore_a_region() {
     backups_restore("v7").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_data_of_version_0_6_stays_usable_through_the_upgrade() {
+    stays_usable("v8", 11).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_folder_and_the_backup_file_of_version_0_6_each_restore_a_region() {
+    backups_restore("v8").await;
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// Released commits whose data directories this version takes over, and which take over its own until an upgrade is
 /// finished.
-const COMMITS: [&str; 7] = ["716dded", "7c222fe", "a7a353e", "8122e6b", "baf05f6", "542bff2", "9abc14c"];
+const COMMITS: [&str; 8] = ["716dded", "7c222fe", "a7a353e", "8122e6b", "baf05f6", "542bff2", "9abc14c", "9a4732b"];
 
 /// A released version.
 #[derive(Debug)]
