@@ -40,8 +40,10 @@ impl FormatLevel {
     pub const APPLICATIONS: Self = Self(10);
     /// The level of version 0.6.
     pub const STABLE: Self = Self(11);
+    /// The level of version 1.0.
+    pub const SAFE_DEFAULTS: Self = Self(12);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::STABLE;
+    pub const LATEST: Self = Self::SAFE_DEFAULTS;
 }
 
 impl FormatLevel {
@@ -111,6 +113,11 @@ impl FormatLevel {
                  tells its own later backup files from those of a clone. Each chain of the audit log gets a folder of its own in \
                  archives, with its public keys. Nodes record their certificates, so that a replacement revokes all of \
                  them. A Region that is added again records in its backups which replicas have left it."
+            }
+            Self::SAFE_DEFAULTS => {
+                "`meridian status` has new findings: a Region that is not backed up, a cluster without an audit mirror, a \
+                 Region that can make no shared change, and Regions whose control states differ. A change that a crash \
+                 left without an audit record gets one at the next start."
             }
             _ => "",
         }
