@@ -58,7 +58,7 @@ step_disasters() {
   python -m disasters "$TARGET/release/meridian" "${options[@]}"
 }
 
-# Puts back snapshots with memory of a Region in QEMU. Takes 10 min.
+# Puts back snapshots with memory of a Region in QEMU, also with its folder on NFS. Takes 11 min.
 # Run it after a change of the backup folder. Needs Debian 12 on x86-64, but no KVM.
 step_snapshots() {
   python_environment

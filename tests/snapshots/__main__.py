@@ -175,12 +175,49 @@ def a_bucket_returns_what_the_node_has_overwritten() -> None:
         grantee.check_revoked(guest.cluster)
 
 
+def a_resumed_node_overwrites_nothing_on_nfs() -> None:
+    with running(BINARY, regions=1, on_nfs=True) as guest:
+        wait_until_healthy(guest)
+        grantee = Grantee(guest.cluster, US)
+        wait_for_report(guest, grantee.kept.key)
+
+        # Any reader gets a delegation. The client of the snapshot then knows the file's length without asking.
+        open_file = guest.files()[-1]
+
+        def is_delegated() -> bool:
+            # A read makes the cached access time stale, and stat fetches it again.
+            guest.machine.run(f"cd {guest.folder}; cat {open_file} >/dev/null; stat {open_file}")
+            return guest.server.has_delegated(open_file)
+
+        eventually(f"the server delegates {open_file}", is_delegated, PATIENCE_SECONDS)
+        guest.save_snapshot()
+        ciphertext = Ciphertext(guest.cluster.kms(US))
+        grantee.revoke(guest.cluster)
+        guest.machine.power_off()
+        later = guest.server.read(open_file)
+
+        # The first response of the server makes the client distrust its cache, so the changes come before that.
+        with guest.server.machine.paused():
+            guest.machine.load_snapshot()
+            guest.resume()
+            make_further_changes(guest, grantee.kept.key)
+
+        # The client's session has gone back too, so its mount can hang until the server forgets that session.
+        guest.server.restart()
+        guest.machine.run(f"sync; ls {guest.folder}")
+        wait_until_healthy(guest)
+        holds(guest.server.read(open_file) == later, f"the resumed node has changed {open_file}")
+        ciphertext.check(guest.cluster.kms(US))
+        grantee.check_revoked(guest.cluster)
+
+
 SEQUENCES = {
     "one_region": a_single_region_merges_its_later_files,
     "three_regions": one_of_three_regions_merges_its_later_files,
     "same_term": a_leader_that_returns_within_its_term_is_deposed,
     "folder_inside": a_region_whose_folder_went_back_stays_incomplete,
     "bucket": a_bucket_returns_what_the_node_has_overwritten,
+    "nfs": a_resumed_node_overwrites_nothing_on_nfs,
 }
 
 if len(sys.argv) < 2 or set(sys.argv[2:]) - set(SEQUENCES):

@@ -12,6 +12,7 @@ from harness.installed import API_PORT, GRPC_PORT, OPERATIONS_PORT, Installed
 from harness.regions import AP, EU, US
 from packages.tools import call
 
+from . import nfs
 from .machine import BUSYBOX, PATIENCE_SECONDS, Machine
 
 # Further addresses of the loopback interface. The machine would not route those of 127.0.0.0/8 to its host.
@@ -25,10 +26,11 @@ SLOWDOWN = 3
 class Guest:
     """The node in the machine."""
 
-    def __init__(self, cluster: Installed, machine: Machine, folder: Path) -> None:
+    def __init__(self, cluster: Installed, machine: Machine, folder: Path, server: nfs.NfsServer) -> None:
         self.cluster = cluster
         self.machine = machine
         self.folder = folder
+        self.server = server
 
     def start(self) -> None:
         configuration = self.cluster.directory / US / "node.toml"
@@ -80,21 +82,24 @@ class Guest:
             for name, content in later.items():
                 self.machine.run(f"base64 -d >{self.folder / name} <<END\n{content}\nEND")
 
+        self.resume()
+        return generations
+
+    def resume(self) -> None:
+        """Lets the node continue after the machine has loaded its snapshot."""
         self.machine.run("echo '---- the snapshot was put back' >>/log")
         self._signal("CONT")
-        return generations
 
     def _signal(self, name: str) -> None:
         self.machine.run(f"kill -{name} $(cat /pid)")
 
 
 def add_addresses() -> None:
-    for address in HOSTS.values():
+    for address in [*HOSTS.values(), nfs.ADDRESS]:
         call(BUSYBOX, "ip", "address", "add", f"{address}/32", "dev", "lo")
 
 
 def configure(cluster: Installed, slowdown: int) -> None:
-    cluster.configure(US, f'[backup]\nfull_interval = "{FULL_INTERVAL_SECONDS}s"')
     timing = re.compile(r"^((?:heartbeat|election_timeout_m..)_ms = )(\d+)", re.MULTILINE)
     for region in cluster.hosts:
         file = cluster.directory / region / "node.toml"
@@ -103,7 +108,7 @@ def configure(cluster: Installed, slowdown: int) -> None:
 
 
 @contextmanager
-def running(binary: str, regions: int, slowdown: int = SLOWDOWN) -> Iterator[Guest]:
+def running(binary: str, regions: int, slowdown: int = SLOWDOWN, *, on_nfs: bool = False) -> Iterator[Guest]:
     """Runs a cluster of so many Regions. A failure gets the guest's backup files and its log."""
     hosts = dict(list(HOSTS.items())[:regions])
     with tempfile.TemporaryDirectory(prefix="meridian-snapshots-") as temporary:
@@ -116,15 +121,25 @@ def running(binary: str, regions: int, slowdown: int = SLOWDOWN) -> Iterator[Gue
         with Installed(binary, hosts, "prod", *options) as cluster:
             configure(cluster, slowdown)
             machine = Machine(work, HOSTS[US], [API_PORT, GRPC_PORT, OPERATIONS_PORT])
-            guest = Guest(cluster, machine, folder)
+            server = nfs.NfsServer(work)
+            guest = Guest(cluster, machine, folder, server)
             try:
-                machine.boot(binary, [cluster.directory / US, folder])
+                if on_nfs:
+                    server.boot()
+                    machine.boot(binary, [cluster.directory / US, folder], ["nfsv4"])
+                    server.mount(machine, folder)
+                else:
+                    cluster.configure(US, f'[backup]\nfull_interval = "{FULL_INTERVAL_SECONDS}s"')
+                    machine.boot(binary, [cluster.directory / US, folder], [])
                 cluster.launch(*(region for region in hosts if region != US))
                 guest.start()
                 yield guest
             except Exception as error:
                 with suppress(OSError, Difference):
-                    error.add_note(machine.run(f"ls -l {folder}; cat /log"))
+                    # The machine's NFS mount may hang.
+                    error.add_note(server.machine.run("ls -l /export") if on_nfs else machine.run(f"ls -l {folder}"))
+                    error.add_note(machine.run("cat /log"))
                 raise
             finally:
                 machine.power_off()
+                server.machine.power_off()

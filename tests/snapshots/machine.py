@@ -7,6 +7,8 @@ import shutil
 import socket
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from harness.checks import equal, eventually, fail
@@ -16,17 +18,7 @@ from packages.tools import call
 # Where Debian's packages of QEMU, the kernel and BusyBox are installed or unpacked.
 PACKAGES = Path(os.environ.get("MERIDIAN_VM_ROOT", "/")).absolute()
 BUSYBOX = PACKAGES / "bin/busybox"
-# The driver of the network card, after the modules that it needs.
-MODULES = (
-    "virtio_ring",
-    "virtio",
-    "virtio_pci_modern_dev",
-    "virtio_pci_legacy_dev",
-    "virtio_pci",
-    "failover",
-    "net_failover",
-    "virtio_net",
-)
+NETWORK_MODULES = ["virtio_pci", "virtio_net"]
 # These skip the checks that are slow or unreliable on an emulated processor.
 KERNEL_OPTIONS = "console=ttyS0 quiet mitigations=off no_timer_check cryptomgr.notests tsc=reliable"
 SHELL_PORT = 2300
@@ -42,7 +34,7 @@ export PATH=/bin
 mkdir -p /proc /dev
 mount -t proc proc /proc
 mount -t devtmpfs dev /dev
-for name in {" ".join(MODULES)}; do insmod /$name.ko; done
+for module in /modules/*; do insmod $module; done
 
 ip link set lo up
 ip link set eth0 up
@@ -59,17 +51,18 @@ wait
 class Machine:
     """A machine whose ports are forwarded from an address of this network."""
 
-    def __init__(self, work: Path, address: str, ports: list[int]) -> None:
+    def __init__(self, work: Path, address: str, ports: list[int], memory_mib: int = 1024) -> None:
         self.work = work
         self.address = address
         self.ports = [*ports, SHELL_PORT]
+        self.memory_mib = memory_mib
         self.kernel = max(PACKAGES.glob("boot/vmlinuz-*-cloud-amd64"))
         self.console = work / "console.log"
         self.process: subprocess.Popen[bytes] | None = None
 
-    def boot(self, binary: str, directories: list[Path]) -> None:
+    def boot(self, binary: str | None, directories: list[Path], modules: list[str]) -> None:
         """Starts the machine with a copy of the program, and with copies of the directories under their own paths."""
-        self._build_image(binary, directories)
+        self._build_image(binary, directories, [*NETWORK_MODULES, *modules])
         # The machine has no disk, but QEMU stores snapshots in one.
         call("qemu-img", "create", "-f", "qcow2", self.work / "snapshots", "1M")
 
@@ -96,6 +89,14 @@ class Machine:
                     break
         return fail(f"in the machine: {command.splitlines()[0]}\n{output}")
 
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        self._monitor("stop")
+        try:
+            yield
+        finally:
+            self._monitor("cont")
+
     def save_snapshot(self) -> None:
         self._monitor("savevm earlier")
         self._set_clock()
@@ -108,19 +109,30 @@ class Machine:
         self._monitor("cont")
         self._set_clock()
 
-    def _build_image(self, binary: str, directories: list[Path]) -> None:
+    def _in_loading_order(self, names: list[str]) -> list[Path]:
+        """Returns the files of kernel modules, each after those that it needs."""
+        directory = PACKAGES / "lib/modules" / self.kernel.name.removeprefix("vmlinuz-")
+        files = []
+        for name in names:
+            file = next(directory.rglob(f"{name}.ko"))
+            needed = re.search(rb"\0depends=([^\0]*)", file.read_bytes())[1].decode()
+            files += [*self._in_loading_order(re.findall(r"[^,]+", needed)), file]
+        return list(dict.fromkeys(files))
+
+    def _build_image(self, binary: str | None, directories: list[Path], modules: list[str]) -> None:
         root = self.work / "root"
-        modules = PACKAGES / "lib/modules" / self.kernel.name.removeprefix("vmlinuz-")
         files = {"bin/busybox": BUSYBOX}
-        files |= {f"{name}.ko": next(modules.rglob(f"{name}.ko")) for name in MODULES}
-        files |= {library: Path("/", library) for library in re.findall(r"/(\S+)", call("ldd", binary))}
+        files |= {f"modules/{number:02}.ko": file for number, file in enumerate(self._in_loading_order(modules))}
+        if binary:
+            files |= {library: Path("/", library) for library in re.findall(r"/(\S+)", call("ldd", binary))}
         for place, source in files.items():
             (root / place).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(source, root / place)
 
         for directory in directories:
             shutil.copytree(directory, root / directory.relative_to("/"))
-        call("strip", "-o", root / "bin/meridian", binary)
+        if binary:
+            call("strip", "-o", root / "bin/meridian", binary)
         (root / "init").write_text(INIT)
         (root / "init").chmod(0o755)
 
@@ -131,7 +143,7 @@ class Machine:
     def _start_qemu(self, *options: str) -> None:
         forwarded = "".join(f",hostfwd=tcp:{self.address}:{port}-:{port}" for port in self.ports)
         command = [PACKAGES / "usr/bin/qemu-system-x86_64", "-nodefaults", "-display", "none", *options]
-        command += ["-m", "1024", "-cpu", "Westmere,+rdrand", "-L", PACKAGES / "usr/share/seabios"]
+        command += ["-m", str(self.memory_mib), "-cpu", "Westmere,+rdrand", "-L", PACKAGES / "usr/share/seabios"]
         command += ["-kernel", self.kernel, "-initrd", self.work / "initrd", "-append", KERNEL_OPTIONS]
         command += ["-drive", f"if=none,file={self.work / 'snapshots'}", "-serial", f"file:{self.console}"]
         command += ["-netdev", f"user,id=net,ipv6=off{forwarded}", "-device", "virtio-net-pci,netdev=net,romfile="]

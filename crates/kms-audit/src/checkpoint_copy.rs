@@ -151,7 +151,7 @@ impl CheckpointCopy {
     /// # Errors
     /// [`io::ErrorKind::InvalidData`] when it is not such a file, and any error of the file system.
     pub fn read(directory: &dyn Volume) -> io::Result<Option<Self>> {
-        let Some(file) = unless_missing(directory.open(Self::FILE))? else { return Ok(None) };
+        let Some(file) = unless_missing(directory.open_latest(Self::FILE))? else { return Ok(None) };
         let length = file.length()?;
         if length > Self::BYTES_MAX {
             return Err(damaged(format!("it has {length} bytes, and the limit is {} bytes", Self::BYTES_MAX)));

@@ -26,6 +26,15 @@ pub trait Volume: Send + Sync + fmt::Debug {
     /// [`io::ErrorKind::NotFound`] if it does not exist, and any other error of the system.
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>>;
 
+    /// Like [`Self::open`], for a file that is only ever replaced as a whole. Never returns a former file from the cache of a
+    /// share's client, as after a snapshot with memory.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    fn open_latest(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
+        self.open(name)
+    }
+
     /// Opens a file for reading and writing; creates it if it does not exist.
     ///
     /// # Errors

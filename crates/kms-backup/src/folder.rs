@@ -10,12 +10,15 @@ use crate::receipt::{matches_receipts, receipt_at};
 use crate::{Backup, FolderFile, Generation, Kind, Opening, ReadError, RegionFiles, Signed};
 use kms_core::recovery::backup::{Coverage, Reach, Receipt};
 use kms_crypto::KeyMaterial;
+use kms_files::uncached::UncachedFile;
 use kms_proto::folder_codec::FolderChange;
 use kms_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io::{self, BufReader, Read};
 use sum::Sum;
+
+/// Bytes in one read. On a share, each read takes a round trip.
+const READ_BYTES: usize = 256 * 1024;
 
 /// How to read a folder.
 #[derive(Clone, Copy)]
@@ -227,7 +230,7 @@ impl FolderReader<'_> {
             |key| crate::read_header(&path, file.kind).is_ok_and(|header| header.signing_key_id == Some(key));
 
         if self.reads_covered
-            || std::fs::metadata(&path)?.len() > covered.bytes
+            || UncachedFile::open(&path)?.length()? > covered.bytes
             || !covered.signer.is_none_or(is_signed_by)
         {
             return Ok(Need::Yes);
@@ -238,15 +241,15 @@ impl FolderReader<'_> {
     /// Reads a file. Adds damage after its first records to `folder`.
     fn file(&self, file: FolderFile, folder: &mut Folder) -> Result<Opened, ReadError> {
         let name = self.files.name(file);
-        let input = File::open(self.files.path(file)).map_err(unopened)?;
-        let bytes = input.metadata().map_err(unopened)?.len();
+        let input = UncachedFile::open(&self.files.path(file)).map_err(unopened)?;
+        let bytes = input.length().map_err(unopened)?;
         let mut whole = Coverage {
             files: vec![(name.clone(), bytes)],
             receipts: vec![(name.clone(), receipt_at(&input, bytes).map_err(unopened)?)],
             positions: Vec::new(),
         };
 
-        let input = BufReader::new(Watched(input, self.progress));
+        let input = BufReader::with_capacity(READ_BYTES, Watched(input, self.progress));
         let (signed, content) = if file.kind == Kind::Changes {
             let ((mut changes, signed), mut records) = (ChangesFile::open(input, self.opening)?, Vec::new());
             let outcome =
@@ -296,7 +299,7 @@ fn missing_beside(file: FolderFile, listed: &[FolderFile], is_needed: bool) -> O
     Some(FolderFile { number: needed, kind: Kind::Changes, ..file }).filter(|it| it.number > 0 && !listed.contains(it))
 }
 
-struct Watched<'a>(File, &'a dyn Fn());
+struct Watched<'a>(UncachedFile, &'a dyn Fn());
 
 impl Read for Watched<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {

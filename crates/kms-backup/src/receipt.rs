@@ -2,9 +2,8 @@
 
 use crate::{Kind, Position, ReadError};
 use kms_core::recovery::backup::Receipt;
-use std::fs::File;
+use kms_files::uncached::UncachedFile;
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 const TAIL_BYTES: usize = size_of::<u64>();
@@ -26,8 +25,8 @@ impl Contents {
     /// # Errors
     /// Fails when the file system does.
     pub fn of(path: &Path, kind: Kind, receipt: Receipt) -> io::Result<Self> {
-        let mut file = File::open(path)?;
-        let length = file.metadata()?.len();
+        let mut file = UncachedFile::open(path)?;
+        let length = file.length()?;
         if length < receipt.length {
             return Ok(Self::Unproven);
         }
@@ -62,7 +61,7 @@ pub fn matches_receipts(path: &Path, kind: Kind, receipts: &[Receipt]) -> io::Re
 }
 
 /// Returns the receipt for the first `length` bytes of a file.
-pub(crate) fn receipt_at(file: &File, length: u64) -> io::Result<Receipt> {
+pub(crate) fn receipt_at(file: &UncachedFile, length: u64) -> io::Result<Receipt> {
     let mut tail = [0; TAIL_BYTES];
     if let Some(offset) = length.checked_sub(TAIL_BYTES as u64) {
         file.read_exact_at(&mut tail, offset)?;

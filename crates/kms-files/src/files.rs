@@ -1,5 +1,6 @@
 //! Writing small files so that they survive a crash, and secrets so that only their owner can read them.
 
+use crate::uncached;
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, ErrorKind, Write as _};
@@ -38,28 +39,58 @@ pub struct NewFile {
     file: File,
     temporary: PathBuf,
     path: PathBuf,
+    /// The bytes written so far, if they are compared with the file.
+    checked_length: Option<u64>,
 }
 
 impl NewFile {
     /// Begins a file with mode 0600, and removes what killed writers of the same path have left. Fails if the path exists.
     pub fn create(path: &Path) -> io::Result<Self> {
-        if path.try_exists()? {
-            return Err(io::Error::new(ErrorKind::AlreadyExists, "the file exists already"));
-        }
+        Self::begin(path, None)
+    }
+
+    /// Like [`Self::create`], for a file that this process may have finished already, before its machine returned to a
+    /// snapshot with memory. The open file is then the finished one, so it is neither written nor removed once it has grown.
+    pub fn create_checked(path: &Path) -> io::Result<Self> {
+        Self::begin(path, Some(0))
+    }
+
+    fn begin(path: &Path, checked_length: Option<u64>) -> io::Result<Self> {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         remove_abandoned(parent_of(path), |other| name == other);
         // Random, because every run in a container has the same process ID.
         name.push(format!(".part-{:012x}", RandomState::new().hash_one(()) >> 16));
         let temporary = path.with_file_name(name);
-        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        let is_read = checked_length.is_some();
+        let file = OpenOptions::new().read(is_read).write(true).create_new(true).mode(0o600).open(&temporary)?;
         // The lock shows other writers that this one lives. On a volume without locks they remove nothing.
         drop(file.try_lock());
-        Ok(Self { file, temporary, path: path.to_owned() })
+        let new = Self { file, temporary, path: path.to_owned(), checked_length };
+
+        // Only now: after a return to any later snapshot, the temporary name is gone and the renaming replaces nothing.
+        if path.try_exists()? {
+            return Err(io::Error::new(ErrorKind::AlreadyExists, "the file exists already"));
+        }
+        Ok(new)
     }
 
     /// Appends bytes.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all(bytes)
+        self.check_length()?;
+        self.file.write_all(bytes)?;
+        if let Some(length) = &mut self.checked_length {
+            *length += bytes.len() as u64;
+        }
+        Ok(())
+    }
+
+    fn check_length(&self) -> io::Result<()> {
+        if let Some(length) = self.checked_length
+            && uncached::length(&self.file)? > length
+        {
+            return Err(io::Error::other("the file has grown without this process, as after a return to a snapshot"));
+        }
+        Ok(())
     }
 
     /// Syncs the file and gives it its name. A failure leaves no file, so that retries do not fill the directory.
@@ -68,7 +99,10 @@ impl NewFile {
         std::fs::rename(&self.temporary, &self.path)?;
         // Where directories cannot be synced, syncing the file under its new name is the only request to store that name.
         let synced = sync_parent(&self.path).and_then(|()| self.file.sync_all());
-        synced.inspect_err(|_| drop(std::fs::remove_file(&self.path)))
+        if synced.is_err() && self.check_length().is_ok() {
+            drop(std::fs::remove_file(&self.path));
+        }
+        synced
     }
 }
 
@@ -148,6 +182,22 @@ mod tests {
         assert_eq!(std::fs::read(at("a")).unwrap(), b"whole");
         assert!(foreign.iter().all(|name| at(name).exists()));
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), foreign.len() + 1);
+    }
+
+    #[test]
+    fn a_checked_file_that_was_finished_after_a_snapshot_is_not_overwritten() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("a");
+        let mut resumed = NewFile::create_checked(&path).unwrap();
+        resumed.write(b"start").unwrap();
+        std::fs::write(&resumed.temporary, "start, and the end").unwrap();
+        std::fs::rename(&resumed.temporary, &path).unwrap();
+
+        resumed.write(b", or another").unwrap_err();
+        resumed.finish().unwrap_err();
+        assert_eq!(NewFile::create_checked(&path).unwrap_err().kind(), ErrorKind::AlreadyExists);
+        assert_eq!(std::fs::read(&path).unwrap(), b"start, and the end");
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 
     #[test]

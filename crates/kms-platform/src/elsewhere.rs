@@ -1,8 +1,10 @@
 //! macOS, for development clusters, the agent and the operator's commands. `linux.rs` says what each function is for.
 
 use rustix::time::{ClockId, clock_gettime};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::SocketAddr;
 use std::time::Duration;
 
@@ -77,4 +79,20 @@ pub fn limit_unacknowledged(_socket: impl AsFd, _milliseconds: u32) -> io::Resul
 /// Always.
 pub fn abstract_socket(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Returns the length that the cache has.
+///
+/// # Errors
+/// Fails when the file system does.
+pub fn refreshed_length(file: &File) -> io::Result<u64> {
+    Ok(file.metadata()?.len())
+}
+
+/// Reads through the cache.
+///
+/// # Errors
+/// Fails when the file system does.
+pub fn read_uncached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    file.read_at(buffer, offset)
 }

@@ -1,12 +1,15 @@
 //! Linux.
 
+use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 use rustix::mm::MlockAllFlags;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, Signal};
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use rustix::time::{ClockId, clock_gettime};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::SocketAddr;
 use std::time::Duration;
 
@@ -114,4 +117,38 @@ pub fn limit_unacknowledged(socket: impl AsFd, milliseconds: u32) -> io::Result<
 /// Fails when the name is too long.
 pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
+}
+
+/// Returns the length of a file, and makes the clients of SMB, CephFS and FUSE ask their server for it.
+///
+/// # Errors
+/// Fails when the file system does.
+pub fn refreshed_length(file: &File) -> io::Result<u64> {
+    match statx(file, c"", AtFlags::EMPTY_PATH | AtFlags::STATX_FORCE_SYNC, StatxFlags::SIZE) {
+        Ok(status) => Ok(status.stx_size),
+        // An old kernel or a sandbox lacks the call.
+        Err(rustix::io::Errno::NOSYS) => Ok(file.metadata()?.len()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Reads at an offset with `O_DIRECT`, which an NFS client always passes on to its server. Reads through the cache where the
+/// file system lacks that flag, or wants aligned reads as that of a disk does. No other thread may use the file meanwhile.
+///
+/// # Errors
+/// Fails when the file system does.
+pub fn read_uncached(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    let flags = fcntl_getfl(file)?;
+    if fcntl_setfl(file, flags | OFlags::DIRECT).is_err() {
+        return file.read_at(buffer, offset);
+    }
+    let direct = file.read_at(buffer, offset);
+    fcntl_setfl(file, flags)?;
+
+    match direct {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+            file.read_at(buffer, offset)
+        }
+        direct => direct,
+    }
 }

@@ -43,7 +43,7 @@ impl NotesFile {
     /// Reads the file. A damaged line must not hide the other notes, or keep a full volume from being freed.
     pub(crate) fn read(volume: &dyn Volume, region: &RegionName, keeper: Keeper) -> io::Result<Self> {
         let mut lines = Self::default();
-        let Some(file) = unless_missing(volume.open(&notes_file(region, keeper)))? else { return Ok(lines) };
+        let Some(file) = unless_missing(volume.open_latest(&notes_file(region, keeper)))? else { return Ok(lines) };
 
         let length =
             Some(file.length()?).filter(|length| *length <= BYTES_MAX).ok_or_else(|| damage(region, keeper))?;

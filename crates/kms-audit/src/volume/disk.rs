@@ -1,6 +1,7 @@
 //! A directory on disk.
 
 use super::{Tree, Volume, VolumeFile};
+use kms_files::uncached::UncachedFile;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 use std::fs::{DirBuilder, File, OpenOptions, TryLockError};
@@ -66,6 +67,14 @@ impl Volume for DiskVolume {
 
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
         self.open_with(OpenOptions::new().read(true), name)
+    }
+
+    fn open_latest(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
+        // The server refuses a read of a file that has been replaced, and the client then forgets that file.
+        match UncachedFile::open(&self.directory.join(name))?.length() {
+            Err(error) if error.kind() != io::ErrorKind::StaleNetworkFileHandle => Err(error),
+            Ok(_) | Err(_) => self.open(name),
+        }
     }
 
     fn open_or_create(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {

@@ -134,7 +134,7 @@ fn intact_changes_reach_the_batch_at_their_beginning() {
     let site = Site::new();
     site.write_full((1, 1), REGION, &[1], false);
     let changes = file(1, 1, Kind::Changes);
-    let batches = Position::read(&mut File::open(site.files.path(changes)).unwrap()).unwrap().batches;
+    let batches = Position::read(&mut std::fs::File::open(site.files.path(changes)).unwrap()).unwrap().batches;
     let positions = site.read().backups.remove(0).coverage.positions;
     assert!(positions.iter().any(|(generation, reach)| (*generation, reach.batch) == (changes.generation.id, batches)));
 }

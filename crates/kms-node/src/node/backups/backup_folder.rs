@@ -23,7 +23,7 @@ mod upgraded_copy;
 mod writers;
 
 use super::installation;
-use super::ledger::{Ledger, receipt_row};
+use super::ledger::Ledger;
 use super::positions::Reached;
 use crate::config::{BackupFolderConfig, NodeConfig};
 use kms_backup::{FolderFile, Generation};
@@ -520,14 +520,17 @@ impl BackupFolder {
 
     /// Closes the file of changes. The keeper opens another one.
     fn fail(&self, recorder: &mut MutexGuard<'_, Option<Recorder>>, fault: &anyhow::Error) {
-        // The position in the file may not show the further bytes yet.
-        if let Some(closed) = recorder.take()
-            && fault.downcast_ref().is_some_and(changes_file::has_grown)
-            && let Err(error) = self.ledger().write([receipt_row(closed.file, None)])
-        {
-            tracing::error!(%error, "the store could not record that it lacks the end of a backup file");
+        if let Some(failed) = recorder.take() {
+            self.close(failed);
         }
         self.report(format!("{fault:#}"));
+    }
+
+    /// Ends the appends to a file of changes, and records how long this node has made it. Blocks.
+    fn close(&self, recorder: Recorder) {
+        if let Err(error) = self.ledger().set_closed_length(recorder.file, recorder.appender.close()) {
+            tracing::error!(%error, "the store could not record the length of a backup file");
+        }
     }
 
     fn report(&self, fault: String) {

@@ -5,6 +5,7 @@
 //!           0x0d GENERATION-ID      the last of them that it has offered to the control log
 //!           0x0e ID NUMBER KIND     the [`Receipt`] of a file that it has written
 //! node      backup/merged/FILE      bytes of a file that it has merged, and when; also receipts and positions ([`coverage_codec`])
+//!           backup/closed/ID.NUMBER the greatest length that it can have given a file of changes
 //!           backup/noticed/GEN      bytes of a generation for which it has held its dates
 //!           backup/awaited/GEN      bytes of a generation for which it has begun a wait
 //!           backup/second/ID        a generation that another node has begun beside this one
@@ -60,17 +61,24 @@ pub(super) fn reported_row(generation: u64, batch: u64) -> Row {
 }
 
 /// Returns the row of a file's receipt. The store gets it together with the file's changes, so a snapshot takes both back.
-/// Without a receipt, the store no longer claims to have the file's contents.
-pub(super) fn receipt_row(file: FolderFile, receipt: Option<Receipt>) -> Row {
+pub(super) fn receipt_row(file: FolderFile, receipt: Receipt) -> Row {
+    Row { key: receipt_key(file), value: Some([receipt.length.to_be_bytes(), receipt.tail.to_be_bytes()].concat()) }
+}
+
+fn receipt_key(file: FolderFile) -> Vec<u8> {
     let mut key = vec![RECEIPT_PREFIX];
     key.extend(file.generation.id.to_be_bytes());
     key.extend(file.number.to_be_bytes());
     key.push(u8::from(file.kind == Kind::Changes));
-    Row { key, value: receipt.map(|receipt| [receipt.length.to_be_bytes(), receipt.tail.to_be_bytes()].concat()) }
+    key
 }
 
 fn merged_key(file: &str) -> Vec<u8> {
     [MERGED, file.as_bytes()].concat()
+}
+
+fn closed_key(file: FolderFile) -> Vec<u8> {
+    format!("backup/closed/{:016x}.{}", file.generation.id, file.number).into_bytes()
 }
 
 fn second_writer_key(generation: u64) -> Vec<u8> {
@@ -106,8 +114,17 @@ impl Ledger {
     }
 
     pub(super) fn receipt(&self, file: FolderFile) -> Result<Option<Receipt>, StoreError> {
-        let row = self.numbers(Keyspace::Regional, &receipt_row(file, None).key)?;
+        let row = self.numbers(Keyspace::Regional, &receipt_key(file))?;
         Ok(row.map(|[length, tail]| Receipt { length, tail }))
+    }
+
+    /// Returns the greatest length that this store can have given a file of changes. `None` if the node has stopped with it open.
+    pub(super) fn closed_length(&self, file: FolderFile) -> Result<Option<u64>, StoreError> {
+        Ok(self.numbers(Keyspace::Node, &closed_key(file))?.map(|[length]| length))
+    }
+
+    pub(super) fn set_closed_length(&self, file: FolderFile, length: u64) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Node, &closed_key(file), &length.to_be_bytes())
     }
 
     pub(super) fn last_ended(&self) -> Result<Option<u64>, StoreError> {

@@ -292,7 +292,7 @@ impl Keeper {
         appender.stored(batches);
         let (service, keyring) = (Arc::clone(&source.service), Arc::clone(&source.registration.keyring));
         let (signer, last_append) = (Arc::clone(&source.registration.signer), Instant::now());
-        *recorder = Some(Recorder {
+        let replaced = recorder.replace(Recorder {
             service,
             keyring,
             signer,
@@ -305,6 +305,9 @@ impl Keeper {
             end,
             last_append,
         });
+        if let Some(replaced) = replaced {
+            folder.close(replaced);
+        }
         folder.reached.end_unfiled(|_| true);
 
         folder.update(|health| {
@@ -345,7 +348,7 @@ impl Keeper {
         let batches = ledger.batches(id)?;
         let end = Receipt { length: Position::BYTES, tail: 0 }.after(start);
 
-        let mut rows = vec![receipt_row(file, Some(end))];
+        let mut rows = vec![receipt_row(file, end)];
         if batches.is_none() {
             rows.push(Row { key: batches_key(id), value: Some(0_u64.to_be_bytes().to_vec()) });
             // After a rollback, an earlier version continues a generation without stamps, and keeps no receipts.
@@ -357,9 +360,13 @@ impl Keeper {
 
         let path = self.files.path(file);
         let created = Appender::create(&path, batches.unwrap_or_default(), start);
-        if created.is_err() && !path.exists() {
-            // A full volume causes an attempt every second.
-            ledger.write(rows.into_iter().map(|row| Row { value: None, ..row }))?;
+        if created.is_err() {
+            if path.exists() {
+                ledger.set_closed_length(file, end.length)?;
+            } else {
+                // A full volume causes an attempt every second.
+                ledger.write(rows.into_iter().map(|row| Row { value: None, ..row }))?;
+            }
         }
         let appender = created?;
         ledger.set_last_written(file.generation)?;
@@ -437,7 +444,7 @@ impl Keeper {
 
     /// Returns the length of the file.
     fn write_full(&self, file: FolderFile, snapshot: Snapshot) -> anyhow::Result<u64> {
-        let mut new = NewFile::create(&self.files.path(file))?;
+        let mut new = NewFile::create_checked(&self.files.path(file))?;
         let mut buffer = Vec::new();
         let mut end = Receipt::default();
 
@@ -454,7 +461,7 @@ impl Keeper {
         self.runtime.block_on(snapshot.write(&self.source, &self.folder.recipient, sink))?;
         new.write(&buffer)?;
 
-        self.folder.ledger().write([receipt_row(file, Some(end))])?;
+        self.folder.ledger().write([receipt_row(file, end)])?;
         new.finish()?;
         Ok(end.length)
     }

@@ -84,7 +84,7 @@ mod tests {
         for own in [file(1, Kind::Full), file(1, Kind::Changes)] {
             let written = bytes("own record");
             std::fs::write(files.path(own), &written).unwrap();
-            let receipt = receipt_row(own, Some(Receipt::default().after(&written)));
+            let receipt = receipt_row(own, Receipt::default().after(&written));
             ledger.write([receipt, reported_row(GENERATION.id, 0)]).unwrap();
         }
 
@@ -113,6 +113,26 @@ mod tests {
             std::fs::write(files.path(file), bytes(records)).unwrap();
             prune(&files, &ledger, None, &[file]).unwrap();
             assert_eq!(files.path(file).exists(), stays, "{records}");
+        }
+    }
+
+    #[test]
+    fn a_file_stays_if_an_old_position_hides_its_later_records() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = files_in(&directory);
+        let file = FolderFile { generation: GENERATION, number: 1, kind: Kind::Changes };
+
+        let ledger = Ledger(Arc::new(MemoryStore::default()));
+        let receipt = Receipt::default().after(&bytes("own record"));
+        ledger.set_batches(GENERATION, 2).unwrap();
+        ledger.write([receipt_row(file, receipt), reported_row(GENERATION.id, 0)]).unwrap();
+        ledger.set_closed_length(file, receipt.length + 4).unwrap();
+
+        for (end, standing) in [("later", Standing::Lacking), ("torn", Standing::Written)] {
+            std::fs::write(files.path(file), [bytes("own record"), end.into()].concat()).unwrap();
+            assert_eq!(Survey::take(&files, &ledger, None).unwrap().0[0].standing, standing);
+            prune(&files, &ledger, None, &[file]).unwrap();
+            assert_eq!(files.path(file).exists(), standing == Standing::Lacking);
         }
     }
 

@@ -106,7 +106,7 @@ impl<'a> Batch<'a> {
         recorder.batches += 1;
         let counted =
             Row { key: batches_key(recorder.file.generation.id), value: Some(recorder.batches.to_be_bytes().to_vec()) };
-        vec![counted, receipt_row(recorder.file, Some(recorder.end))]
+        vec![counted, receipt_row(recorder.file, recorder.end)]
     }
 
     /// Advances the Region's position, after [`Self::record`] of a batch in which a caller has changed something. Returns the

@@ -2,10 +2,13 @@
 
 use crate::node::backups::ledger::Ledger;
 use kms_backup::{Contents, FolderFile, Generation, Kind, Position, ReadError, RegionFiles, read_header};
+use kms_files::uncached::UncachedFile;
 use kms_proto::backup_codec::BackupHeader;
 use kms_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
+use std::fs::{File, Metadata};
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 /// How long the files of another store stay after they have been merged.
@@ -42,8 +45,10 @@ impl Survey {
             let is_written = is_written(files, ledger, generation, open)?;
             let mut marked_at = None;
             for &file in generation.iter().rev() {
-                let metadata = std::fs::metadata(files.path(file))?;
-                let merged_at = ledger.merged_at(&files.name(file), metadata.len())?.or(restored_at);
+                let path = files.path(file);
+                let metadata = std::fs::metadata(&path)?;
+                let bytes = length(&path, &metadata)?;
+                let merged_at = ledger.merged_at(&files.name(file), bytes)?.or(restored_at);
                 let standing =
                     if is_written { Standing::Written } else { merged_at.map_or(Standing::Lacking, Standing::Merged) };
                 if file.kind == Kind::Restored && is_written {
@@ -52,7 +57,7 @@ impl Survey {
                 }
                 // The mark of 0.2 is empty, so no store can lack it.
                 if file.kind != Kind::Restored || is_written {
-                    entries.push(Entry { file, bytes: metadata.len(), standing });
+                    entries.push(Entry { file, bytes, standing });
                 }
             }
             restored_at = marked_at.or(restored_at);
@@ -121,12 +126,31 @@ impl Survey {
     }
 }
 
+/// Returns the length of a file at the volume. [`Survey::read_fault`] names a file that cannot be opened.
+fn length(path: &Path, cached: &Metadata) -> io::Result<u64> {
+    if cached.is_file()
+        && let Ok(file) = UncachedFile::open(path)
+    {
+        return file.length();
+    }
+    Ok(cached.len())
+}
+
 /// Compares a file of a generation that this store has begun with its receipt.
 pub(super) fn contents(files: &RegionFiles, ledger: &Ledger, file: FolderFile) -> anyhow::Result<Contents> {
     let has_receipts = ledger.reported(file.generation.id)?.is_some();
     if !has_receipts {
         return Ok(Contents::Same);
     }
+
+    // The position alone may hide later batches: a resumed machine writes back the one that its snapshot had not synced yet.
+    if file.kind == Kind::Changes
+        && let Some(own_length) = ledger.closed_length(file)?
+        && UncachedFile::open(&files.path(file))?.length()? > own_length
+    {
+        return Ok(Contents::Other);
+    }
+
     match ledger.receipt(file)? {
         Some(receipt) => Ok(Contents::of(&files.path(file), file.kind, receipt)?),
         None => Ok(Contents::Other),
@@ -155,7 +179,7 @@ fn is_written(
 
     // The file before the last one gets changes until the node has switched over.
     for file in generation.iter().rev().filter(|file| file.kind == Kind::Changes).take(2) {
-        match Position::read(&mut File::open(files.path(*file))?) {
+        match Position::read(&mut UncachedFile::open(&files.path(*file))?) {
             Ok(position) if position.batches <= stored => {}
             Err(error @ ReadError::Failed(_)) => return Err(error.into()),
             Ok(_) | Err(_) => return Ok(false),
