@@ -33,7 +33,17 @@ impl Machine {
         set_mode(machine.root.path(), 0o755);
         let made = machine.path("made");
         let [api, grpc, ops] = [11, 21, 31].map(|offset| (machine.base + offset).to_string());
-        let init = ["init", "--systemd", "--cluster-id", "service", "--account", "111122223333", "--latency", "5"];
+        let init = [
+            "init",
+            "--systemd",
+            "--cluster-id",
+            "service",
+            "--account",
+            "111122223333",
+            "--latency",
+            "5",
+            "--no-backup",
+        ];
         let addresses =
             ["--region", "us-east-1=127.0.0.1", "--api-port", &api, "--grpc-port", &grpc, "--ops-port", &ops];
         drop(cli::run(&[&init[..], &addresses, &["--out", made.to_str().unwrap()]].concat()).done());

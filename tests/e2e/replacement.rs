@@ -76,7 +76,7 @@ async fn new_nodes_get_the_settings_and_a_repeated_command_acts_once() {
                 .done(),
         );
         let text = node_toml(&cluster, NEW);
-        assert!(text.contains(RECIPIENTS) && text.contains(&format!("\"0.0.0.0:{port}\"")), "{text}");
+        assert!(text.contains(RECIPIENTS) && text.contains(&format!("\"{host}:{port}\"")), "{text}");
         assert!(text.contains(&format!("\"{host}:{grpc_port}\"")), "{text}");
     }
     assert!(node_toml(&cluster, NEW).contains("\nnode_id = 6\n"), "only another host needs another node");

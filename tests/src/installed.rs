@@ -52,7 +52,7 @@ impl Installed {
         cluster
     }
 
-    /// Creates a cluster without starting it.
+    /// Creates a cluster without starting it. It has no backups, so that a test can add the folder that it needs.
     ///
     /// # Panics
     /// Panics with the printed output if a step fails.
@@ -67,10 +67,12 @@ impl Installed {
     /// Panics with the printed output if a step fails.
     #[must_use]
     pub fn make_with(program: &Path, regions: &[&str], witnesses: &[&str]) -> Self {
-        Self::create(program, regions, witnesses, &[])
+        // Versions before 1.0 lack the option, and set up no backups without one.
+        let has_option = cli::run_with(program, &["init", "--help"]).stdout.contains("--no-backup");
+        Self::create(program, regions, witnesses, if has_option { &["--no-backup"] } else { &[] })
     }
 
-    /// Creates a cluster with further options of `meridian init`, without starting it.
+    /// Creates a cluster with the defaults of `meridian init` and further options, without starting it.
     ///
     /// # Panics
     /// Panics with the printed output if a step fails.
@@ -123,14 +125,13 @@ impl Installed {
         drop(cli::run_with(program, &arguments.iter().map(String::as_str).collect::<Vec<_>>()).done());
     }
 
-    /// Restricts a node to its own address. On separate machines, nodes listen on every address.
+    /// Restricts a node to its own address. Versions before 1.0 let it listen on every address.
     fn bind_to_its_address(&self, index: usize) {
         let node = &self.nodes[index];
         let file = self.directory().join(&node.region).join("node.toml");
         let text = std::fs::read_to_string(&file).expect("init wrote the configuration");
         let bound =
             text.replace("0.0.0.0:", &format!("{}:", node.host)).replace("127.0.0.1:", &format!("{}:", node.host));
-        assert_ne!(bound, text, "the configuration listens on every address");
         std::fs::write(&file, bound).expect("the configuration can be written");
     }
 
@@ -226,11 +227,27 @@ impl Installed {
         aws::client_as(&format!("http://{}", self.api(region)), region, &access_key, &secret_key)
     }
 
-    /// Appends to the configuration of a Region that is not running.
+    /// Adds sections to the configuration of a Region that is not running. The keys of a section that it has go there.
     pub fn configure(&self, region: &str, more: &str) {
         let file = self.directory().join(region).join("node.toml");
-        let text = std::fs::read_to_string(&file).expect("init wrote the configuration");
-        std::fs::write(&file, text + more).expect("the configuration can be written");
+        let mut text = std::fs::read_to_string(&file).expect("init wrote the configuration");
+        let mut position = text.len();
+        for line in more.split_inclusive('\n') {
+            if line.starts_with('[') {
+                if !line.starts_with("[[")
+                    && let Some(start) = text.find(&format!("\n{line}"))
+                {
+                    position = start + 1 + line.len();
+                    continue;
+                }
+                position = text.len();
+            }
+
+            let line = format!("{}\n", line.trim_end());
+            text.insert_str(position, &line);
+            position += line.len();
+        }
+        std::fs::write(&file, text).expect("the configuration can be written");
     }
 
     /// Adds a line to an existing section of a Region's configuration.

@@ -30,6 +30,8 @@ pub struct ClusterFile {
     pub cert: PathBuf,
     /// PEM file with the operator's private key.
     pub key: PathBuf,
+    /// The directory of `meridian audit mirror`.
+    pub audit_mirror: Option<PathBuf>,
     /// The Regions, in the order in which they are asked and shown.
     #[serde(rename = "endpoint")]
     pub endpoints: Vec<ClusterEndpoint>,
@@ -72,6 +74,15 @@ impl Cluster {
 /// Returns the cluster file that a path names: `cluster.toml` in a directory, or else the path itself.
 pub fn file_at(path: PathBuf) -> PathBuf {
     if path.is_dir() { path.join("cluster.toml") } else { path }
+}
+
+/// Returns the directory of the audit mirror that a cluster file names.
+///
+/// # Errors
+/// Fails when the file is missing or wrong.
+pub fn audit_mirror(path: &Path) -> Result<Option<PathBuf>> {
+    let base = path.parent().unwrap_or(Path::new("."));
+    Ok(read_file(path)?.audit_mirror.map(|directory| base.join(directory)))
 }
 
 /// Changes the address of a Region in a cluster file, or removes the Region.

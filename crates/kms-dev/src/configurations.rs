@@ -9,8 +9,8 @@ use super::supervisor::Plan;
 use anyhow::Context as _;
 use kms_files::files;
 use kms_node::config::{
-    BackupTemplate, NodeTemplate, OidcIssuer, Peer, RetentionTemplate, RootKeyPlace, check_token_issuers,
-    load_attestation_roots, load_development_principals, raft_timing_ms, with_peers,
+    AcceptedRisks, BackupTemplate, NodeTemplate, OidcIssuer, Peer, RetentionTemplate, RootKeyPlace,
+    check_token_issuers, load_attestation_roots, load_development_principals, raft_timing_ms, with_peers,
 };
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
@@ -104,6 +104,7 @@ impl Configurations {
             quotas: &self.options.quotas,
             aws_request_rates: self.options.aws_request_rates,
             checkpoint_interval: Some("2s"),
+            accepted_risks: AcceptedRisks::ALL,
             audit_retention: Some(RetentionTemplate {
                 archive_to: None,
                 keep_bytes: Some(AUDIT_KEEP_BYTES),

@@ -34,7 +34,9 @@ pub use private_file::read_private_text;
 pub use problems::{ConfigError, Problem};
 pub use root_key::{RootKeyError, create_root_key, root_key_file_fingerprint};
 pub use settings::{Setting, Settings, file_names};
-pub use template::{BackupTemplate, NodeTemplate, RetentionTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
+pub use template::{
+    AcceptedRisks, BackupTemplate, NodeTemplate, RetentionTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers,
+};
 pub use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};
 pub use unit::ServiceUnit;
 pub use variables::Variables;

@@ -137,7 +137,7 @@ fn every_key_is_carried_to_a_new_node_or_declared_local() {
     // A section is listed as a whole only if none of its keys can name an address or a file of the machine.
     let carried = "day_length unknown_principals api.forward api.proxy_protocol_from attestation.roots sts.oidc_issuers \
                    audit.checkpoint_interval audit.compress_closed_days audit.archive_to audit.expire audit.keep_bytes \
-                   audit.keep_days backup.directory backup.full_interval \
+                   audit.keep_days audit.mirror_required backup.required backup.directory backup.full_interval \
                    backup.recipient backup.recipients backup.self_restore raft.heartbeat_ms raft.election_timeout_min_ms \
                    raft.election_timeout_max_ms raft.snapshot_log_entries telemetry.otlp_endpoint telemetry.sample_ratio \
                    identity limits log metrics quotas region_kek";

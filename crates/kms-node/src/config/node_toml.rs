@@ -121,6 +121,8 @@ pub struct NodeConfig {
     pub backup_recipients: BackupRecipients,
     /// The folder with a backup of every change; none unless configured.
     pub backup_folder: Option<BackupFolderConfig>,
+    /// Whether a Region without a backup folder on another file system has a finding.
+    pub(crate) is_backup_required: bool,
     /// Where traces go; nowhere unless configured.
     pub telemetry: Option<TelemetryConfig>,
     /// Form and detail of the log on standard error.
@@ -286,6 +288,7 @@ impl Checker {
             self.problem("audit.danger_go_on", reason);
         }
         let backup_folder = self.backup_folder(&raw.backup, data_dir.as_deref());
+        let is_backup_required = raw.backup.required.unwrap_or(true);
         let backup_recipients = self.backup_recipients(raw.backup);
         let key_series = self.count("metrics.key_series", raw.metrics.key_series, 100, 0..=1_000);
         let telemetry = self.telemetry(raw.telemetry);
@@ -336,6 +339,7 @@ impl Checker {
             audit,
             backup_recipients,
             backup_folder,
+            is_backup_required,
             telemetry,
             log: log?,
             settings,

@@ -31,12 +31,13 @@ pub(super) const LOCAL: [&str; 15] = [
     "audit.danger_go_on_after_damage",
 ];
 /// Sections and keys whose value in the cluster takes precedence over the one in a Region's former file.
-const SHARED: [&str; 9] = [
+const SHARED: [&str; 10] = [
     "day_length",
     "unknown_principals",
     "identity",
     "sts",
     "attestation",
+    "audit.mirror_required",
     "backup.recipients",
     "backup.self_restore",
     "quotas",

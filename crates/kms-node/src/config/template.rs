@@ -56,6 +56,8 @@ pub struct NodeTemplate<'a> {
     pub audit_retention: Option<RetentionTemplate>,
     /// Settings for backups; absent for none.
     pub backups: Option<BackupTemplate>,
+    /// The risks that cause no finding.
+    pub accepted_risks: AcceptedRisks,
     /// Where traces go, as written; absent for nowhere.
     pub otlp_endpoint: Option<&'a str>,
     /// Heartbeat, shortest and longest election timeout in milliseconds.
@@ -79,7 +81,7 @@ pub struct RetentionTemplate {
 
 /// What a `node.toml` says if its operator has not chosen yet.
 const RETENTION_CHOICE: &str = "
-# The audit log grows until its volume is full, and then every request fails. To bound it, set one of these keys in a
+# The audit log grows until its volume is full, and then every request fails. To bound it, set one of these keys in the
 # section \"audit\" (docs/audit.md). The log then keeps half of its volume, or what keep_bytes and keep_days say.
 #   archive_to = \"/mnt/archive\"    moves old records to a folder on another volume
 #   expire = true                  deletes old records
@@ -94,6 +96,20 @@ pub struct BackupTemplate {
     pub recipient: String,
     /// Fingerprint of the recipient for whom operators may make backups, or `any`.
     pub allowed: String,
+}
+
+/// The risks that a generated `node.toml` accepts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AcceptedRisks {
+    /// The Region has no backup folder, or one on the file system of its data.
+    pub no_backup: bool,
+    /// The cluster has no audit mirror.
+    pub no_mirror: bool,
+}
+
+impl AcceptedRisks {
+    /// The choice for a cluster whose data does not have to outlast its machine.
+    pub const ALL: Self = Self { no_backup: true, no_mirror: true };
 }
 
 /// Where a generated `node.toml` has its root key.
@@ -161,15 +177,11 @@ impl NodeTemplate<'_> {
         if self.founds_at_once {
             line("founding_wait_ms", "0".to_owned());
         }
-        for (index, (name, value)) in self.audit_keys().into_iter().enumerate() {
-            let name = if index == 0 { format!("\n[audit]\n{name}") } else { name.to_owned() };
-            line(&name, value);
-        }
-        if let Some(BackupTemplate { directory, recipient, allowed }) = &self.backups {
-            line("\n[backup]\nrecipients", format!("[{}]", quote(allowed)));
-            line("directory", quote(directory));
-            line("recipient", quote(recipient));
-            line("self_restore", "true".to_owned());
+        for (section, keys) in [("audit", self.audit_keys()), ("backup", self.backup_keys())] {
+            for (index, (name, value)) in keys.into_iter().enumerate() {
+                let name = if index == 0 { format!("\n[{section}]\n{name}") } else { name.to_owned() };
+                line(&name, value);
+            }
         }
         if let Some(endpoint) = self.otlp_endpoint {
             line("\n[telemetry]\notlp_endpoint", quote(endpoint));
@@ -191,11 +203,29 @@ impl NodeTemplate<'_> {
     fn audit_keys(&self) -> Vec<(&'static str, String)> {
         let mut keys =
             Vec::from_iter(self.checkpoint_interval.map(|interval| ("checkpoint_interval", quote(interval))));
+        if self.accepted_risks.no_mirror {
+            keys.push(("mirror_required", "false".to_owned()));
+        }
         let Some(RetentionTemplate { archive_to, keep_bytes, keep_days }) = &self.audit_retention else { return keys };
 
         keys.push(archive_to.as_ref().map_or(("expire", "true".to_owned()), |folder| ("archive_to", quote(folder))));
         keys.extend(keep_bytes.map(|bytes| ("keep_bytes", bytes.to_string())));
         keys.extend(keep_days.map(|days| ("keep_days", days.to_string())));
+        keys
+    }
+
+    /// Returns the keys of `[backup]` with their values.
+    fn backup_keys(&self) -> Vec<(&'static str, String)> {
+        let mut keys = Vec::new();
+        if let Some(BackupTemplate { directory, recipient, allowed }) = &self.backups {
+            keys.push(("recipients", format!("[{}]", quote(allowed))));
+            keys.push(("directory", quote(directory)));
+            keys.push(("recipient", quote(recipient)));
+            keys.push(("self_restore", "true".to_owned()));
+        }
+        if self.accepted_risks.no_backup {
+            keys.push(("required", "false".to_owned()));
+        }
         keys
     }
 }

@@ -47,6 +47,7 @@ pub(super) fn template(day_length: Option<&str>, api: &str, api_tls: Option<(&st
         aws_request_rates: false,
         checkpoint_interval: None,
         audit_retention: None,
+        accepted_risks: Default::default(),
         backups: None,
         otlp_endpoint: Some("http://collector:4317"),
         raft_ms: raft_timing_ms(0),

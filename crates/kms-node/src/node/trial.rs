@@ -198,6 +198,7 @@ fn install(
         aws_request_rates: false,
         checkpoint_interval: None,
         audit_retention: None,
+        accepted_risks: crate::config::AcceptedRisks::ALL,
         backups: None,
         otlp_endpoint: None,
         raft_ms: raft_timing_ms(0),

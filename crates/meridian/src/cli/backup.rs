@@ -1,7 +1,7 @@
 //! `meridian backup`: a backup of a Region in a file that only its recipient can open.
 
 mod directory;
-mod keygen;
+pub(super) mod keygen;
 
 use super::cluster::ClusterArgs;
 use crate::exit::Failure;

@@ -7,8 +7,11 @@ use super::init::standby;
 use super::time;
 use clap::Args;
 use kms_core::control::RegionRole;
+use kms_core::orders::host_and_port;
 use kms_files::files;
-use kms_node::config::{self, BackupTemplate, NodeTemplate, Peer, RetentionTemplate, RootKeyPlace, raft_timing_ms};
+use kms_node::config::{
+    self, AcceptedRisks, BackupTemplate, NodeTemplate, Peer, RetentionTemplate, RootKeyPlace, raft_timing_ms,
+};
 use kms_tls::pki::{self, Authority};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -67,7 +70,7 @@ pub(super) struct NodeSettings {
     pub(super) containers: bool,
     /// Write for Regions that Pacemaker moves between machines with a replicated volume (docs/standby.md). Each host must
     /// be the IP address that moves with its Region.
-    #[arg(long, requires_all = ["systemd", "backup_recipient"], conflicts_with = "backup_directory")]
+    #[arg(long, requires = "systemd", conflicts_with = "backup_directory")]
     pub(super) standby: bool,
 }
 
@@ -117,6 +120,8 @@ pub(super) struct NodeDirectories<'a> {
     pub(super) backups: Option<&'a BackupTemplate>,
     /// What happens to old audit records, if the operator has chosen it.
     pub(super) audit_retention: Option<&'a RetentionTemplate>,
+    /// The risks that cause no finding.
+    pub(super) accepted_risks: AcceptedRisks,
 }
 
 impl NodeDirectories<'_> {
@@ -155,8 +160,10 @@ impl NodeDirectories<'_> {
         // On Linux, `[::]` accepts IPv4 clients too. It is not the default, because a machine may lack IPv6.
         let is_ipv6 = node.address.starts_with('[');
         let any: IpAddr = if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
-        let anywhere = |port| SocketAddr::new(any, port);
         let usual_ops = if settings.containers { any } else { Ipv4Addr::LOCALHOST.into() };
+        let own = self.only_address(node);
+        let listener = |port| SocketAddr::new(own.unwrap_or(any), port);
+
         let template = NodeTemplate {
             region: &node.region,
             partition,
@@ -165,11 +172,11 @@ impl NodeDirectories<'_> {
             bootstrap: founds,
             founds_at_once: false,
             data_dir: settings.data_dir(),
-            api_listen: anywhere(settings.api_port),
+            api_listen: listener(settings.api_port),
             api_url: self.api_url,
             api_tls: Some(("node.pem", "node-key.pem")),
-            grpc_listen: anywhere(settings.grpc_port),
-            ops_listen: SocketAddr::new(settings.ops_address.unwrap_or(usual_ops), settings.ops_port),
+            grpc_listen: listener(settings.grpc_port),
+            ops_listen: SocketAddr::new(settings.ops_address.or(own).unwrap_or(usual_ops), settings.ops_port),
             tls: [pki::CA_CERTIFICATE, "node.pem", "node-key.pem"],
             root_key: if settings.systemd { RootKeyPlace::Credential(ROOT_KEY) } else { RootKeyPlace::File(ROOT_KEY) },
             principals_file: PRINCIPALS,
@@ -182,6 +189,7 @@ impl NodeDirectories<'_> {
             checkpoint_interval: None,
             audit_retention: self.audit_retention.cloned(),
             backups: self.backups.cloned(),
+            accepted_risks: self.accepted_risks,
             otlp_endpoint: None,
             raft_ms: raft_timing_ms(settings.latency),
             log_format: "json",
@@ -190,6 +198,24 @@ impl NodeDirectories<'_> {
         let watch = settings.standby.then(|| format!("\n[limits]\ndisk_watch_ms = {}\n", standby::WATCH_MS));
         template.render() + &watch.unwrap_or_default()
     }
+
+    /// Returns the address to which a node is restricted, if the whole cluster is on one machine. A container has a loopback
+    /// interface of its own, which its published ports do not reach.
+    fn only_address(&self, node: &Peer) -> Option<IpAddr> {
+        if self.settings.containers || self.peers.iter().any(|peer| loopback_address(peer).is_none()) {
+            return None;
+        }
+        loopback_address(node)
+    }
+}
+
+/// Returns the address of a node, if only its own machine can reach it.
+pub(super) fn loopback_address(node: &Peer) -> Option<IpAddr> {
+    let (host, _port) = host_and_port(&node.address)?;
+    if host.eq_ignore_ascii_case("localhost") {
+        return Some(Ipv4Addr::LOCALHOST.into());
+    }
+    host.parse().ok().filter(IpAddr::is_loopback)
 }
 
 /// Writes the unit for systemd.

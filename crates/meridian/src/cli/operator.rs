@@ -6,7 +6,7 @@ use crate::exit::Failure;
 use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use kms_client::cluster::{ClusterEndpoint, ClusterFile};
+use kms_client::cluster::{ClusterEndpoint, ClusterFile, audit_mirror};
 use kms_client::{Cluster, operators};
 use kms_files::files;
 use kms_tls::pki::{self, Authority};
@@ -87,7 +87,9 @@ pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
     match args.command {
         OperatorCommand::Create { name, rights, out, authority } => {
             let present = args.cluster.find()?;
-            let written = write(&present, &name, rights, &out, authority.as_deref())?;
+            let mirror = args.cluster.file().map(audit_mirror).transpose()?.flatten();
+            let mirror = mirror.map(std::path::absolute).transpose()?;
+            let written = write(&present, &name, rights, &out, authority.as_deref(), mirror)?;
             let connect = |cluster| args.cluster.discover(args.cluster.connect_to(cluster)?);
             let create = |client| anyhow::Ok(runtime.block_on(operators::create(&client, &name, rights))?);
             let acting = connect(present);
@@ -124,12 +126,13 @@ pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
 }
 
 /// Writes the operator's directory, and returns the cluster as it names it.
-fn write(
+pub(super) fn write(
     cluster: &Cluster,
     name: &OperatorName,
     rights: Rights,
     out: &Path,
     authority: Option<&Path>,
+    audit_mirror: Option<PathBuf>,
 ) -> anyhow::Result<Cluster> {
     // A refusal removes the directory again, so it must hold nothing else.
     if out.exists() && out.read_dir().with_context(|| format!("cannot read {}", out.display()))?.next().is_some() {
@@ -150,6 +153,7 @@ fn write(
         ca: pki::CA_CERTIFICATE.into(),
         cert: "operator.pem".into(),
         key: "operator-key.pem".into(),
+        audit_mirror,
         endpoints: endpoints
             .map(|(region, grpc)| ClusterEndpoint { region: region.to_string(), grpc: grpc.clone() })
             .collect(),

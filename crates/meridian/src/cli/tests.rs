@@ -185,7 +185,9 @@ fn bad_lines_are_refused() {
         "meridian init --out d --cluster-id c --account 1 --region us-east-1",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host:port",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --systemd --containers",
-        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --backup-directory /b",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --no-backup --backup-directory /b",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --no-backup --backup-recipient r",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --no-backup --systemd --standby",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --audit-keep-days 9",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --audit-expire --audit-archive-to /a",
         "meridian audit mirror --to d --keep-days 9",
@@ -269,7 +271,7 @@ fn init_writes_what_each_node_needs_and_nothing_more() {
         out.display(),
     );
     let args = init_args(&line);
-    assert_eq!(init::write(&args).unwrap().len(), 3);
+    assert_eq!(init::write(&args).unwrap().members.len(), 3);
     for (region, node_id) in [("us-east-1", 1), ("eu-west-1", 2), ("eu-north-1", 3)] {
         let config = NodeConfig::load(&out.join(region).join("node.toml")).unwrap();
         assert_eq!((config.region.as_str(), config.node_id, config.bootstrap), (region, node_id, node_id == 1));

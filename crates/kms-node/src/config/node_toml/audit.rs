@@ -21,6 +21,7 @@ pub(super) struct RawAudit {
     pub(super) expire: Option<bool>,
     pub(super) keep_bytes: Option<u64>,
     pub(super) keep_days: Option<u64>,
+    pub(super) mirror_required: Option<bool>,
     pub(super) danger_go_on: Option<bool>,
     pub(super) danger_go_on_after_damage: Option<bool>,
 }
@@ -36,6 +37,8 @@ pub struct AuditConfig {
     pub(crate) retention: Retention,
     /// What happens to them.
     pub(crate) old_pieces: OldPieces,
+    /// A day without a mirror is a finding.
+    pub(crate) is_mirror_required: bool,
     /// Requests that cannot be recorded are answered.
     pub(crate) danger_go_on: bool,
     /// A damaged log is opened.
@@ -62,6 +65,7 @@ impl Checker {
             old_pieces: self.old_pieces(raw),
             checkpoint_interval: self.checkpoint_interval(raw.checkpoint_interval.as_deref()),
             compress_closed_days: raw.compress_closed_days.unwrap_or(true),
+            is_mirror_required: raw.mirror_required.unwrap_or(true),
             danger_go_on: raw.danger_go_on.unwrap_or_default(),
             danger_go_on_after_damage: raw.danger_go_on_after_damage.unwrap_or_default(),
         }

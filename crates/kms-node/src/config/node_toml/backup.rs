@@ -14,6 +14,7 @@ pub(super) struct RawBackup {
     pub(super) recipient: Option<String>,
     pub(super) full_interval: Option<String>,
     pub(super) self_restore: Option<bool>,
+    pub(super) required: Option<bool>,
 }
 
 /// The folder in which a Region keeps a backup of every change.

@@ -2,6 +2,7 @@
 
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::{runtime, signals, time};
+use crate::exit::Failure;
 use crate::output;
 use clap::{ArgGroup, Args, value_parser};
 use futures::FutureExt as _;
@@ -21,11 +22,11 @@ const DEVELOPMENT_FOLDER: &str = "audit-mirror";
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("old_records").args(["archive_to", "expire"])))]
 pub(super) struct MirrorArgs {
-    /// Directory of the mirror. It is created if its parent exists.
+    /// Directory of the mirror. It is created if its parent exists [default: `audit_mirror` of the cluster file].
     ///
     /// --to is another name of this option.
     #[arg(long = "out", alias = "to", value_name = "DIR")]
-    to: PathBuf,
+    to: Option<PathBuf>,
     /// Time for which a closed piece stays a plain file, so that a shipper can finish it. It is compressed earlier if plain
     /// files take a quarter of the volume, or half of --keep-bytes.
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = time::positive)]
@@ -49,8 +50,13 @@ pub(super) struct MirrorArgs {
 
 /// Runs the mirror until SIGTERM or Ctrl-C.
 pub(super) fn run(cluster: &ClusterArgs, args: MirrorArgs) -> anyhow::Result<()> {
+    let named = cluster.file().map(kms_client::cluster::audit_mirror).transpose()?.flatten();
+    let Some(to) = args.to.or(named) else {
+        return Err(Failure::usage("--out is needed, because no cluster file names the mirror's directory").into());
+    };
+
     let options = Options {
-        to: args.to,
+        to,
         compress_after: args.compress_after,
         skips_damage: args.skip_damage,
         old_pieces: args

@@ -1,31 +1,51 @@
 //! The backup folder of the Regions of a new cluster.
 
+use super::members::Site;
+use crate::cli::backup::keygen::{self, IDENTITY, RECIPIENT};
 use crate::cli::node_directory::NodeSettings;
 use crate::exit::Failure;
 use clap::Args;
+use kms_crypto::BackupRecipient;
 use kms_files::files;
 use kms_node::config::{BackupTemplate, read_recipient};
 use std::path::{Path, PathBuf};
 
-/// File of the recipient's public key in a Region's directory.
-pub(in crate::cli) const RECIPIENT: &str = "recipient.pub";
+/// The directory of the key pair that `init` creates.
+const KEYS: &str = "backup-keys";
 /// The drop-in that lets the systemd service write to another folder than the usual one.
 const DROP_IN: &str = "backup-folder.conf";
 /// The folder of a service or a container.
 const SYSTEM_FOLDER: &str = "/var/backups/meridian";
 /// The folder of any other node, beside its `node.toml`.
 const LOCAL_FOLDER: &str = "backups";
+/// What `init` prints for `--no-backup`.
+pub(super) const DECLINED: &str = "\
+Backups           none, as --no-backup asks. A lost disk takes the Region's single-Region keys,
+                  aliases, grants and imported key material";
 
 /// The options for backups.
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
-    /// Give every Region a backup folder, sealed to this public key: recipient.pub of `meridian backup keygen`.
+    /// Encrypt backups to this public key, recipient.pub of `meridian backup keygen` [default: a new key pair in
+    /// DIR/backup-keys].
     #[arg(long, value_name = "FILE")]
     backup_recipient: Option<PathBuf>,
     /// The backup folder on each machine; put it on another volume than the data [default: /var/backups/meridian with
     /// --systemd or --containers, otherwise `backups` beside node.toml].
-    #[arg(long, value_name = "DIR", requires = "backup_recipient", value_parser = absolute)]
+    #[arg(long, value_name = "DIR", value_parser = absolute)]
     backup_directory: Option<String>,
+    /// Set up no backups, and accept that a lost disk takes the Region's single-Region keys.
+    #[arg(long, conflicts_with_all = ["backup_recipient", "backup_directory", "standby"])]
+    no_backup: bool,
+}
+
+/// The backups that the options ask for.
+#[derive(Debug)]
+pub(super) struct BackupPlan {
+    directory: String,
+    /// `None` if `init` creates the key pair.
+    recipient: Option<BackupRecipient>,
+    systemd: bool,
 }
 
 /// What a Region needs for backups.
@@ -33,17 +53,21 @@ pub(super) struct BackupArgs {
 pub(super) struct Backups {
     pub(super) section: BackupTemplate,
     public_key: String,
+    /// The file of the private key, if `init` has created it.
+    pub(super) identity: Option<PathBuf>,
     systemd: bool,
 }
 
 impl BackupArgs {
-    /// Reads the recipient; `None` without one.
+    /// Checks the options without writing anything; `None` for `--no-backup`.
     ///
     /// # Errors
-    /// Fails when its file has no public key, or the folder is inside the data directory.
-    pub(super) fn read(&self, settings: &NodeSettings) -> anyhow::Result<Option<Backups>> {
-        let Some(file) = &self.backup_recipient else { return Ok(None) };
-        let recipient = read_recipient(file)?;
+    /// Fails when the recipient's file has no public key, or the folder is inside the data directory.
+    pub(super) fn plan(&self, settings: &NodeSettings) -> anyhow::Result<Option<BackupPlan>> {
+        if self.no_backup {
+            return Ok(None);
+        }
+
         let usual = if settings.systemd || settings.containers { SYSTEM_FOLDER } else { LOCAL_FOLDER };
         let usual = if settings.standby { super::standby::BACKUP_FOLDER } else { usual };
         let directory = self.backup_directory.as_deref().unwrap_or(usual).to_owned();
@@ -51,9 +75,27 @@ impl BackupArgs {
             let message = format!("--backup-directory is inside {} and would be lost with it", settings.data_dir());
             return Err(Failure::usage(message).into());
         }
+
+        let recipient = self.backup_recipient.as_deref().map(read_recipient).transpose()?;
+        Ok(Some(BackupPlan { directory, recipient, systemd: settings.systemd }))
+    }
+}
+
+impl BackupPlan {
+    /// Creates the key pair in the cluster's directory, unless the operator has named a recipient.
+    ///
+    /// # Errors
+    /// Fails when a file cannot be written.
+    pub(super) fn with_keys(self, out: &Path) -> anyhow::Result<Backups> {
+        let keys = out.join(KEYS);
+        let (recipient, identity) = match self.recipient {
+            Some(recipient) => (recipient, None),
+            None => (keygen::write(&keys)?, Some(keys.join(IDENTITY))),
+        };
+
         let allowed = hex::encode(recipient.fingerprint());
-        let section = BackupTemplate { directory, recipient: RECIPIENT.to_owned(), allowed };
-        Ok(Some(Backups { section, public_key: recipient.to_text() + "\n", systemd: settings.systemd }))
+        let section = BackupTemplate { directory: self.directory, recipient: RECIPIENT.to_owned(), allowed };
+        Ok(Backups { section, public_key: recipient.to_text() + "\n", identity, systemd: self.systemd })
     }
 }
 
@@ -72,15 +114,9 @@ impl Backups {
         files::replace(&directory.join(RECIPIENT), self.public_key.as_bytes(), 0o644)
     }
 
-    /// Adds the steps for backups to the instructions for a machine.
+    /// Adds the steps for backups to the instructions for a machine with systemd.
     pub(super) fn added_to(&self, installation: &str) -> String {
         let folder = &self.section.directory;
-        if !self.systemd && folder == LOCAL_FOLDER {
-            return format!("{installation}\nBackup folder     {folder}, in each Region's directory");
-        }
-        if !self.systemd {
-            return format!("{installation}\nBackup folder     {folder}; the node does not create it");
-        }
         let mut steps =
             format!("\ninstall -m 0644 {RECIPIENT} /etc/meridian\ninstall -d -m 0700 -o meridian -g meridian {folder}");
         if self.needs_drop_in() {
@@ -90,6 +126,29 @@ impl Backups {
             );
         }
         installation.replace("\nsystemctl enable", &format!("{steps}\nsystemctl enable"))
+    }
+
+    /// Returns where the folder is, and what to mount there.
+    pub(super) fn advice(&self, settings: &NodeSettings, site: Site) -> String {
+        let folder = self.section.directory.as_str();
+        let place = match folder {
+            LOCAL_FOLDER => format!("{folder}, in each Region's directory"),
+            _ => format!("{folder}; the node does not create it"),
+        };
+
+        let mount = if site == Site::OneMachine {
+            "It may be on the data's file system, because all addresses are loopback".to_owned()
+        } else if settings.standby {
+            "It is on the second replicated volume".to_owned()
+        } else {
+            let point = match folder {
+                SYSTEM_FOLDER if settings.systemd => "at /var/backups",
+                SYSTEM_FOLDER | LOCAL_FOLDER => "there",
+                _ => "there or above",
+            };
+            format!("Before the first start, mount another volume than the data's {point}")
+        };
+        format!("Backup folder     {place}\n                  {mount}")
     }
 
     fn needs_drop_in(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The members of a new cluster, with their addresses and names.
 
 use crate::cli::node_directory::api_names::{ApiNameArgs, api_url, name};
-use crate::cli::node_directory::{NodeSettings, region_name};
+use crate::cli::node_directory::{NodeSettings, loopback_address, region_name};
 use crate::exit::Failure;
 use clap::Args;
 use kms_core::control::RegionRole;
@@ -42,6 +42,21 @@ pub(in crate::cli) struct Member {
     pub(super) api_url: Option<String>,
     /// The common settings with its own ports.
     pub(super) settings: NodeSettings,
+}
+
+/// Where the members of a cluster run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Site {
+    /// All have loopback addresses, as in a trial.
+    OneMachine,
+    Machines,
+}
+
+impl Site {
+    pub(super) fn of(members: &[Member]) -> Self {
+        let is_loopback = members.iter().all(|member| loopback_address(&member.node).is_some());
+        if is_loopback { Self::OneMachine } else { Self::Machines }
+    }
 }
 
 impl MemberArgs {

@@ -29,6 +29,7 @@ systemctl enable --now meridian-node
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::node_directory::{DEFAULTS, NodeSettings};
     use crate::exit::Exit;
     use std::path::Path;
 
@@ -44,8 +45,8 @@ mod tests {
     }
 
     /// Returns the command that installs a file, and the directory where that puts it.
-    fn installed(file: &str) -> (&'static str, &'static str) {
-        let commands = INSTALL.lines().filter(|line| line.starts_with("install -m"));
+    fn installed<'a>(steps: &'a str, file: &str) -> (&'a str, &'a str) {
+        let commands = steps.lines().filter(|line| line.starts_with("install -m"));
         let mut found = commands.filter(|line| line.split(' ').any(|word| word == file));
         let command = found.next().unwrap_or_else(|| panic!("{file} is not installed"));
         assert_eq!(found.next(), None, "{file} is installed twice");
@@ -61,7 +62,8 @@ mod tests {
             out.display()
         );
         let args = crate::cli::tests::init_args(&line);
-        crate::cli::init::write(&args).unwrap();
+        let settings_for_systemd = NodeSettings { systemd: true, ..DEFAULTS };
+        let steps = crate::cli::init::write(&args).unwrap().installation(&settings_for_systemd);
         let written = out.join("us-east-1");
         let text = std::fs::read_to_string(written.join("node.toml")).unwrap();
         let config: toml::Value = toml::from_str(&text).unwrap();
@@ -71,9 +73,10 @@ mod tests {
         let user = setting("User");
         for entry in std::fs::read_dir(&written).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
-            let (command, place) = installed(&name);
+            let (command, place) = installed(&steps, &name);
             let (expected, owner) = match name.as_str() {
                 UNIT_NAME => ("/etc/systemd/system", None),
+                "recipient.pub" => ("/etc/meridian", None),
                 "root.key" => ("/etc/meridian", Some("root")),
                 _ => ("/etc/meridian", Some(user)),
             };

@@ -6,8 +6,8 @@
 use super::node_file::{NodeFile, NodeOptions};
 use super::secrets::{self, RootKey};
 use super::{inherited, names};
+use crate::cli::backup::keygen::RECIPIENT;
 use crate::cli::certificates::former::FormerCertificates;
-use crate::cli::init::backups::RECIPIENT;
 use crate::cli::init::standby;
 use crate::cli::node_directory::api_names::ApiNameArgs;
 use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY, TAKE_OFFLINE};
@@ -20,7 +20,7 @@ use kms_client::members::{Member, MemberList};
 use kms_core::control::{FileKind, RegionRole};
 use kms_core::orders::host_and_port;
 use kms_files::files;
-use kms_node::config::{self, Peer};
+use kms_node::config::{self, AcceptedRisks, Peer};
 use kms_tls::pki::{Authority, CA_CERTIFICATE};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::path::{Path, PathBuf};
@@ -243,7 +243,9 @@ impl Directory {
             base_of(&self.cluster_file).join("aws.config").display()
         ));
         if let Some(folder) = self.node_file.backup_directory() {
-            output::note(format_args!("The machine needs the backup folder {folder}."));
+            output::note(format_args!(
+                "The machine needs the backup folder {folder}, on another volume than the data."
+            ));
         }
         output::note(TAKE_OFFLINE);
         Ok(())
@@ -261,6 +263,7 @@ impl Directory {
             api_url: None,
             backups: None,
             audit_retention: None,
+            accepted_risks: AcceptedRisks::default(),
         }
     }
 }

@@ -129,6 +129,7 @@ pub(in crate::node) mod tests {
             aws_request_rates: false,
             checkpoint_interval: None,
             audit_retention: None,
+            accepted_risks: Default::default(),
             backups: None,
             otlp_endpoint: None,
             raft_ms: raft_timing_ms(0),
