@@ -29,6 +29,11 @@ tests:
       - {series: 'meridian_single_region_keys{job="meridian", instance="us"}', values: "3x60"}
       - {series: 'meridian_single_region_keys{job="meridian", instance="eu"}', values: "2x60"}
       - {series: 'meridian_single_region_keys{job="meridian", instance="ap"}', values: "0x60"}
+      - {series: 'meridian_keys_without_backup{job="meridian", instance="eu"}', values: "2x60"}
+      # This Region has accepted the risk.
+      - {series: 'meridian_backup_age_seconds{job="meridian", instance="sa"}', values: "-1x60"}
+      - {series: 'meridian_single_region_keys{job="meridian", instance="sa"}', values: "2x60"}
+      - {series: 'meridian_keys_without_backup{job="meridian", instance="sa"}', values: "0x60"}
     alert_rule_test:
       - {eval_time: 47h, alertname: MeridianBackupOld}
       - {eval_time: 47h, alertname: MeridianNoBackup}

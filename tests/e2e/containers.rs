@@ -67,6 +67,7 @@ fn variables_can_be_the_whole_configuration() {
         ("MERIDIAN__PRINCIPALS_FILE", &principals),
         ("MERIDIAN__ROOT_KEY__FILE", &root_key),
         ("MERIDIAN__TLS", &tls),
+        ("MERIDIAN__BACKUP__REQUIRED", "false"),
         ("MERIDIAN__API__LISTEN", "127.0.0.1:1"),
         ("MERIDIAN__GRPC__LISTEN", "127.0.0.1:2"),
         ("MERIDIAN__OPS__LISTEN", "127.0.0.1:3"),

@@ -1,6 +1,6 @@
 //! Whether the cluster uses the latest format, and switching that on at the end of an upgrade.
 
-use crate::status::{RegionStatus, StatusAnswer, answered, any_answered};
+use crate::status::{Finding, RegionStatus, StatusAnswer, answered, any_answered};
 use crate::{Answer, Client, ClientError, Result, serialise};
 use kms_proto::cluster::v1::{DescribeUpgradeRequest, DescribeUpgradeResponse, FinishUpgradeRequest};
 use kms_types::RegionName;
@@ -20,6 +20,8 @@ pub struct Plan {
     pub level: Option<u32>,
     /// The levels that finishing switches on, ascending.
     pub next_levels: Vec<NextLevel>,
+    /// The findings that `status` gets when the upgrade is finished.
+    pub upcoming_findings: Vec<Finding>,
     /// Whether nothing is left to switch on.
     pub finished: bool,
     /// Whether something is left, and nothing prevents it.
@@ -129,12 +131,14 @@ impl Plan {
                 level,
             }
         };
+        let upcoming_findings = answered(&answers).flat_map(|(_, status)| status.upcoming_findings.clone()).collect();
         let regions = answers.into_iter().map(|(region, it)| (region.clone(), it.map(|it| version(&region, it))));
         let finished = next_levels.is_empty();
         let next_levels = next_levels.into_iter().map(|it| NextLevel { level: it.level, switches_on: it.switches_on });
         Self {
             level,
             next_levels: next_levels.collect(),
+            upcoming_findings,
             finished,
             can_finish: !finished && obstacles.is_empty(),
             obstacles,
@@ -168,6 +172,14 @@ impl Plan {
         }
         let mut sentences = vec!["Finishing the upgrade switches on:".to_owned()];
         sentences.extend(self.next_levels.iter().map(|next| format!("  level {}  {}", next.level, next.switches_on)));
+        if !self.upcoming_findings.is_empty() {
+            sentences.push(
+                "`meridian status` then has these findings. Add a new setting only afterwards, because an earlier version \
+                 refuses it:"
+                    .to_owned(),
+            );
+            sentences.extend(self.upcoming_findings.iter().map(|finding| format!("  {}", finding.text())));
+        }
         if self.can_finish {
             sentences.push(
                 "`meridian upgrade finish` does this. Until then, each Region can return to the version from which it came."

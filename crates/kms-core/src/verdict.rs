@@ -6,10 +6,11 @@
 
 mod condition;
 mod folder;
+mod second_copy;
 
-pub use condition::{Condition, Distrust, Folder, Listener, Missing, Start, Trust};
+pub use condition::{BackupGap, Condition, Distrust, Folder, Listener, Missing, Start, Trust};
 
-use crate::control::FileKind;
+use crate::control::{FileKind, FormatLevel};
 
 /// What a finding means for callers, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +33,8 @@ pub struct Finding {
     pub impact: Impact,
     /// Whether every start has it for a moment.
     pub is_part_of_start: bool,
+    /// The format level from which it counts. Until then the Region can be rolled back, so the upgrade must not wait for it.
+    pub level: FormatLevel,
     /// What is wrong, as sentences that name the Region.
     pub cause: String,
     /// What an operator does about it.
@@ -57,11 +60,15 @@ impl Finding {
     pub const OUTDATED_FILE: &str = "outdated-file";
 
     fn new(name: &'static str, impact: Impact, cause: String, next_step: impl Into<String>) -> Self {
-        Self { name, impact, is_part_of_start: false, cause, next_step: next_step.into() }
+        Self { name, impact, is_part_of_start: false, level: FormatLevel::FIRST, cause, next_step: next_step.into() }
     }
 
     fn of_start(self) -> Self {
         Self { is_part_of_start: true, ..self }
+    }
+
+    fn since(self, level: FormatLevel) -> Self {
+        Self { level, ..self }
     }
 }
 
@@ -70,7 +77,7 @@ const WAIT: &str = "If this lasts, read the node's log.";
 /// Most keys that a finding names.
 const KEYS_NAMED: usize = 5;
 
-/// Returns everything that is wrong with a Region, worst first.
+/// Returns everything that is wrong with a Region, worst first. That includes findings whose level is not in force yet.
 #[must_use]
 pub fn findings(condition: &Condition) -> Vec<Finding> {
     let mut all: Vec<Finding> = [
@@ -83,7 +90,7 @@ pub fn findings(condition: &Condition) -> Vec<Finding> {
         of_certificates,
         folder::findings,
         of_files,
-        of_mirror,
+        second_copy::findings,
         of_retention,
     ]
     .iter()
@@ -267,19 +274,6 @@ fn of_certificates(condition: &Condition) -> Vec<Finding> {
         Finding::new("certificate-name", Impact::Unhealthy, cause, step)
     });
     condition.expired_certificates.iter().map(finding).chain(name).collect()
-}
-
-fn of_mirror(condition: &Condition) -> Vec<Finding> {
-    if !condition.lacks_mirror {
-        return Vec::new();
-    }
-    let cause = format!(
-        "The cluster has an audit mirror, but none has fetched the log of the present node of {}. A lost disk would take \
-         that log.",
-        condition.region
-    );
-    let step = "Check the log of `meridian audit mirror`, and that it reaches this node's gRPC port.";
-    vec![Finding::new("not-mirrored", Impact::Unhealthy, cause, step)]
 }
 
 fn of_retention(condition: &Condition) -> Vec<Finding> {

@@ -340,9 +340,10 @@ async fn build(
     let lease = StoredLease::open(identity.identities.lease(), &store, &control)?;
     let set_aside = Arc::new(SetAside::open(&store, control.is_copy()?)?);
     let made = BackupHistory::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?;
+    let placement = Arc::new(backups::placement::Placement::of(config));
     let handles = Handles {
         settling: settling::Settling::new(!registration.is_done(&control), config),
-        backups: Backups { made: Arc::new(made), reached, reporter, folder: backup_folder },
+        backups: Backups { made: Arc::new(made), reached, reporter, folder: backup_folder, placement },
         hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
         member: Membership::new(config, registration, &identity, &tls, backup_recipient.as_ref(), review),
         identity: Identity { known: identity, lease, issuers, new_operators: Default::default() },

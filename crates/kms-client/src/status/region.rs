@@ -14,6 +14,9 @@ pub struct RegionStatus {
     pub region: String,
     /// What is wrong with it; `None` for a node from before 0.4. [`Self::verdict`] covers both.
     pub findings: Option<Vec<Finding>>,
+    /// The further findings that it gets when the upgrade is finished.
+    #[serde(skip)]
+    pub upcoming_findings: Vec<Finding>,
     /// The cluster's name.
     pub cluster_id: String,
     /// The number of its node.
@@ -236,6 +239,8 @@ impl From<pb::StatusResponse> for RegionStatus {
     fn from(status: pb::StatusResponse) -> Self {
         let doubt = non_empty(status.doubt).map(Doubt::from);
         let doubt_reason = doubt.is_some().then_some(status.doubt_reason);
+        let upcoming = status.verdict.iter().flat_map(|verdict| &verdict.upcoming_findings);
+        let upcoming_findings = upcoming.cloned().map(Finding::from).collect();
         let audit = AuditStatus {
             state: status.audit_state,
             refusal: non_empty(status.audit_refusal),
@@ -268,6 +273,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             doubt,
             doubt_reason,
             awaits_trust: status.awaits_trust,
+            upcoming_findings,
             findings: status.verdict.map(|it| it.findings.into_iter().map(Finding::from).collect()),
             key_count: status.key_count,
             multi_region_key_count: status.multi_region_key_count,

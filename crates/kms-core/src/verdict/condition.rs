@@ -51,6 +51,10 @@ pub struct Condition {
     pub lost_changes: Vec<String>,
     /// Whether the cluster has an audit mirror that has never fetched this node's log.
     pub lacks_mirror: bool,
+    /// The formatted time since which no mirror has its audit records, if that is over a day ago and a mirror is required.
+    pub without_mirror_since: Option<String>,
+    /// Why it is not backed up, if a backup is required.
+    pub backup_gap: Option<BackupGap>,
     /// Why the node does not archive or delete old audit records.
     pub retention_failure: Option<String>,
     /// Why the mirror of its audit log does not.
@@ -63,6 +67,15 @@ pub struct Condition {
     pub former_files: Vec<FileKind>,
     /// Its files with a secret that was withdrawn.
     pub outdated_files: BTreeSet<FileKind>,
+}
+
+/// Why a Region is not backed up.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupGap {
+    /// It has no backup folder.
+    NoFolder,
+    /// Its backup folder has this path, and would be lost together with its data.
+    OnDataFileSystem(String),
 }
 
 /// A listener for callers that has a certificate of its own.

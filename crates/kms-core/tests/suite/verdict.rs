@@ -1,8 +1,8 @@
 //! The findings of a Region, and whether its store counts as complete.
 
-use kms_core::control::FileKind;
+use kms_core::control::{FileKind, FormatLevel};
 use kms_core::recovery::backup_folder::{Evidence, FolderEvidence};
-use kms_core::verdict::{Condition, Distrust, Folder, Impact, Listener, Missing, Start, Trust, findings};
+use kms_core::verdict::{BackupGap, Condition, Distrust, Folder, Impact, Listener, Missing, Start, Trust, findings};
 use kms_types::KeyId;
 
 type Fault = fn(&mut Condition);
@@ -16,7 +16,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 35] = [
+const FAULTS: [(Fault, &str, Impact); 38] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -49,6 +49,9 @@ const FAULTS: [(Fault, &str, Impact); 35] = [
     (|it| it.lost_changes = vec![why()], "lost-changes", Impact::Unhealthy),
     (|it| it.outdated_files = [FileKind::Recipient].into(), "outdated-file", Impact::Unhealthy),
     (|it| it.lacks_mirror = true, "not-mirrored", Impact::Unhealthy),
+    (|it| it.without_mirror_since = Some(why()), "no-mirror", Impact::Unhealthy),
+    (|it| it.backup_gap = Some(BackupGap::NoFolder), "not-backed-up", Impact::Unhealthy),
+    (|it| it.backup_gap = Some(BackupGap::OnDataFileSystem(why())), "not-backed-up", Impact::Unhealthy),
     (|it| it.retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),
     (|it| it.mirror_retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),
     (|it| folder(it).of_later_cluster = vec![why()], "second-writer", Impact::Unhealthy),
@@ -69,6 +72,15 @@ fn each_fault_is_one_finding_that_names_the_region_and_a_step_and_is_in_the_manu
         assert_eq!((found.name, found.impact), (name, impact));
         assert!(found.cause.contains("eu-west-1") && !found.next_step.is_empty(), "{found:?}");
         assert!(page.contains(&format!("## `{name}`\n")), "{name}");
+    }
+}
+
+#[test]
+fn only_the_findings_that_are_new_in_version_1_0_wait_for_its_level() {
+    let new_names = ["no-mirror", "not-backed-up"];
+    for (fault, name, _) in FAULTS {
+        let level = if new_names.contains(&name) { FormatLevel::SAFE_DEFAULTS } else { FormatLevel::FIRST };
+        assert_eq!(findings(&after(&[fault]))[0].level, level, "{name}");
     }
 }
 

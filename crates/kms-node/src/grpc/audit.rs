@@ -148,7 +148,7 @@ impl Audit for AuditService {
         request: Request<pb::ReportMirrorRequest>,
     ) -> Result<Response<pb::ReportMirrorResponse>, Status> {
         let (Handles { audit, control, member, .. }, report) = (&*self.handles, request.into_inner());
-        audit.mirror.report(report.sequence, audit.status().head.sequence).await;
+        audit.mirror.report(report.sequence, audit.status().head.sequence, self.handles.clock.now()).await;
         audit.retention.report_mirror(&report.retention_failure);
         if let Some(volume) = &report.volume {
             audit.volumes.report_mirror(super::volumes::from_message(volume), std::time::Instant::now());

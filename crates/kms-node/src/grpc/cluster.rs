@@ -304,7 +304,11 @@ fn peer_status(peer: &PeerProbe, now: Timestamp) -> pb::PeerStatus {
 }
 
 fn verdict(handles: &Handles) -> pb::Verdict {
-    pb::Verdict { findings: handles.findings().into_iter().map(pb::Finding::from).collect() }
+    let (present, upcoming) = handles.present_and_upcoming_findings();
+    pb::Verdict {
+        findings: present.into_iter().map(pb::Finding::from).collect(),
+        upcoming_findings: upcoming.into_iter().map(pb::Finding::from).collect(),
+    }
 }
 
 fn former_voters(handles: &Handles) -> u64 {

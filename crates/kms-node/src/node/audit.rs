@@ -7,6 +7,7 @@ pub(super) mod events;
 pub(super) mod faults;
 pub(super) mod history;
 mod mirror_lag;
+mod mirror_time;
 pub(super) mod retention;
 pub(super) mod store_trouble;
 mod volumes;

@@ -89,7 +89,9 @@ fn start_for_backups(tasks: &mut Tasks, handles: &Handles, regional: &Arc<dyn Re
     let Some(folder) = &handles.backups.folder else { return Ok(()) };
     let (source, stop) = (Arc::new(handles.backup_source()), tasks.stop_token());
     let (caught_up, stopping) = (Arc::clone(&handles.caught_up), Arc::clone(&handles.requests.stopping));
-    tasks.spawn("full backups", keeper::start(Arc::clone(folder), source, caught_up, stopping, stop.clone())?);
+    let placement = Arc::clone(&handles.backups.placement);
+    let keeper = keeper::start(Arc::clone(folder), placement, source, caught_up, stopping, stop.clone())?;
+    tasks.spawn("full backups", keeper);
     tasks.spawn("backup folder", following::run(Arc::clone(folder), Arc::clone(regional), stop));
     Ok(())
 }

@@ -6,13 +6,17 @@ pub(crate) mod history;
 pub(crate) mod installation;
 mod ledger;
 mod lost_changes;
+pub(crate) mod mount;
+pub(crate) mod placement;
 pub(crate) mod positions;
 pub(crate) mod reporter;
 
 use backup_folder::BackupFolder;
 use history::BackupHistory;
 use kms_core::recovery::backup::Coverage;
+use kms_core::verdict::BackupGap;
 use kms_service::PublishedState;
+use placement::Placement;
 use positions::Reached;
 use reporter::Reporter;
 use std::sync::Arc;
@@ -28,6 +32,8 @@ pub(crate) struct Backups {
     pub(crate) reporter: Arc<Reporter>,
     /// Absent unless configured.
     pub(crate) folder: Option<Arc<BackupFolder>>,
+    /// Whether that folder outlasts the loss of the disk.
+    pub(crate) placement: Arc<Placement>,
 }
 
 impl Backups {
@@ -53,9 +59,12 @@ impl Backups {
 
     /// Counts the keys with material that is on this Region's disk only, and in no backup.
     pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
+        if let Some(BackupGap::OnDataFileSystem(_)) = self.placement.gap() {
+            return self.made.keys_without_backup(published, None);
+        }
         match &self.folder {
             Some(folder) if folder.is_current() => 0,
-            Some(_) | None => self.made.keys_without_backup(published),
+            Some(_) | None => self.made.keys_without_backup(published, self.made.last()),
         }
     }
 }

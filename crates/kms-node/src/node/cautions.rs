@@ -1,7 +1,6 @@
 //! Settings that stop no start, and do not do what they seem to do. A start logs them, and `node --check` prints them.
 
-mod mount;
-
+use super::backups::mount;
 use crate::config::{NodeConfig, Principal};
 
 /// Returns a sentence for each.

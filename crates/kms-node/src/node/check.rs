@@ -2,6 +2,7 @@
 //! the record of a refused PIN, because a node may be running with the same files.
 
 use super::audit;
+use super::backups::placement::Placement;
 use super::configured_files::ConfiguredFiles;
 use super::identity::issuers;
 use super::key_hierarchy::region_keys::{self, RootKeyCheck};
@@ -9,6 +10,7 @@ use super::membership::removal;
 use crate::config::{NodeConfig, Principal, RootKeyError, RootKeyProvider};
 use crate::error::NodeError;
 use crate::tls::NodeTls;
+use kms_core::verdict::{self, Condition};
 use kms_types::with_causes;
 use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
@@ -23,6 +25,8 @@ pub struct Checked {
     pub warnings: Vec<String>,
     /// What could not be checked, and why.
     pub unchecked: Option<&'static str>,
+    /// Why the Region would not be backed up, and what to mount where.
+    pub backup_fault: Option<String>,
 }
 
 /// Checks everything that a start reads, as the user who runs the check.
@@ -30,7 +34,8 @@ pub struct Checked {
 /// # Errors
 /// Names each mistake.
 pub fn check(config: &NodeConfig) -> Result<Checked, NodeError> {
-    let (mut checked, mut mistakes) = (Checked { warnings: Vec::new(), unchecked: None }, Vec::new());
+    let (mut checked, mut mistakes) =
+        (Checked { warnings: Vec::new(), unchecked: None, backup_fault: backup_fault(config) }, Vec::new());
     mistakes.extend(ConfiguredFiles::read(config).err().into_iter().flatten());
     if let Ok(tls) = NodeTls::of(config) {
         mistakes.extend(tls.faults());
@@ -106,6 +111,27 @@ fn unwritable(data_dir: &Path) -> Option<String> {
     let of_directories = directories.iter().filter(|path| path.exists()).find_map(|path| refusal(path, of_directory));
     let of_file = |path: &PathBuf| refusal(path, Access::READ_OK | Access::WRITE_OK).filter(|_| path.exists());
     of_directories.or_else(|| files.iter().find_map(of_file))
+}
+
+/// Says why the Region would not be backed up, and what to do about it.
+fn backup_fault(config: &NodeConfig) -> Option<String> {
+    if let Some(folder) = &config.backup_folder
+        && !config.is_witness()
+        && !folder.directory.is_dir()
+    {
+        return Some(format!(
+            "the backup folder {} is missing, so the Region would refuse new keys. Mount another volume than the data's \
+             there or above, and create the folder for the node's user.",
+            folder.directory.display()
+        ));
+    }
+
+    let placement = Placement::of(config);
+    placement.compare();
+    let condition =
+        Condition { region: config.region.to_string(), backup_gap: placement.gap(), ..Condition::default() };
+    let finding = verdict::findings(&condition).pop()?;
+    Some(format!("{} {}", finding.cause, finding.next_step))
 }
 
 /// Names the first file of the Region in its backup folder that this user cannot read, such as after a copy by root.

@@ -10,7 +10,13 @@ use kms_types::Timestamp;
 impl Handles {
     /// Returns what is wrong with this Region, worst first.
     pub(crate) fn findings(&self) -> Vec<Finding> {
-        verdict::findings(&self.condition())
+        self.present_and_upcoming_findings().0
+    }
+
+    /// Returns the findings of this Region, and the further ones that it gets when the upgrade is finished.
+    pub(crate) fn present_and_upcoming_findings(&self) -> (Vec<Finding>, Vec<Finding>) {
+        let level = self.control.state().format_level();
+        verdict::findings(&self.condition()).into_iter().partition(|finding| finding.level <= level)
     }
 
     /// Returns whether this Region answers every caller about every key.
@@ -68,6 +74,8 @@ impl Handles {
             awaits_restore: state.awaits_restore(region),
             lost_changes: self.backups.reached.lost.items(&state, region),
             lacks_mirror: self.audit.mirror.is_overdue(),
+            without_mirror_since: self.without_mirror_since().map(time),
+            backup_gap: self.backups.placement.gap(),
             retention_failure: self.audit.retention.own(),
             mirror_retention_failure: self.audit.retention.of_mirror(),
             folder,
@@ -75,6 +83,24 @@ impl Handles {
             former_files: self.member.fingerprints.former_files(&state).into_keys().collect(),
             outdated_files: self.member.fingerprints.outdated_files(&state),
         }
+    }
+
+    /// Returns since when no mirror has this Region's records, if that is too long ago.
+    fn without_mirror_since(&self) -> Option<Timestamp> {
+        if !self.process.config.lock().audit.is_mirror_required {
+            return None;
+        }
+
+        let service = self.service.config();
+        let day = service.day_length.days(1);
+        // After a long stop, a running mirror needs a moment to connect again.
+        if self.audit.mirror.may_be_connecting(self.process.started.elapsed(), day) {
+            return None;
+        }
+
+        let store_created = service.uses_tracked_since;
+        let since = self.audit.mirror.complete_to().unwrap_or(store_created);
+        (self.clock.now().since(since) > day).then_some(since)
     }
 
     fn expired_certificates(&self) -> Vec<Listener> {

@@ -125,11 +125,19 @@ fn check(written: &Written) -> anyhow::Result<()> {
     if !of_unit.is_empty() {
         return Err(Reported(Exit::Configuration).into());
     }
-    checked.warnings.iter().for_each(|warning| output::note(format_args!("meridian: {warning}")));
+    for warning in checked.warnings.iter().chain(&checked.backup_fault) {
+        output::note(format_args!("meridian: {warning}"));
+    }
+
     let name = written.name().display();
-    match checked.unchecked {
-        None => output::line(format_args!("{name} is correct.")),
-        Some(gap) => output::line(format_args!("No mistake was found in {name}, but {gap}.")),
+    let mut reservations = Vec::from_iter(checked.unchecked);
+    if checked.backup_fault.is_some() {
+        reservations.push("the Region is not backed up");
+    }
+    if reservations.is_empty() {
+        output::line(format_args!("{name} is correct."));
+    } else {
+        output::line(format_args!("No mistake was found in {name}, but {}.", reservations.join(", and ")));
     }
     Ok(())
 }

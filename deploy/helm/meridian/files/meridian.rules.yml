@@ -343,7 +343,7 @@ groups:
           description: "If the Region loses its disk now, keys that only it has are lost since then. Check the timer meridian-backup@REGION and its log."
           runbook: "docs/backups.md#back-up-every-day"
       - alert: MeridianNoBackup
-        expr: meridian_single_region_keys{job="meridian"} > 0 and meridian_backup_age_seconds{job="meridian"} < 0
+        expr: meridian_single_region_keys{job="meridian"} > 0 and meridian_backup_age_seconds{job="meridian"} < 0 and meridian_keys_without_backup{job="meridian"} > 0
         for: 2d
         labels: {severity: warning}
         annotations:

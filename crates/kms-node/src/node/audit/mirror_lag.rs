@@ -1,11 +1,12 @@
 //! How far the mirrors of this Region's audit log are behind. The one that is furthest ahead counts.
 
+use super::mirror_time::MirrorTime;
 use crate::node::process::beat;
 use kms_control::ControlNode;
 use kms_core::control::{ControlBody, FormatLevel, RecoveryBody};
 use kms_files::files;
 use kms_service::ControlLog as _;
-use kms_types::RegionName;
+use kms_types::{RegionName, Timestamp};
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -39,6 +40,7 @@ pub(crate) struct MirrorLag {
     stored: AtomicU64,
     /// Whether the log expects a mirror that has yet to report.
     is_awaited: AtomicBool,
+    complete_to: MirrorTime,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +59,7 @@ impl MirrorLag {
             is_awaited: AtomicBool::new(std::fs::read(&mark).is_ok_and(|content| content == AWAITED)),
             mark,
             stored: AtomicU64::new(0),
+            complete_to: MirrorTime::read(audit_directory),
         }
     }
 
@@ -68,6 +71,16 @@ impl MirrorLag {
     /// Returns whether the log expects a mirror, and none has come in the time that a running one needs.
     pub(crate) fn is_overdue(&self) -> bool {
         self.is_awaited.load(Ordering::Relaxed) && self.lag().is_some_and(|lag| lag > FOLLOWING_LAG_MAX)
+    }
+
+    /// Returns the time before which a mirror has every record, also across restarts; `None` if none has confirmed one.
+    pub(crate) fn complete_to(&self) -> Option<Timestamp> {
+        self.complete_to.get()
+    }
+
+    /// Returns whether the log has a mirror, which may not have found the node yet after its start.
+    pub(crate) fn may_be_connecting(&self, uptime: Duration, day: Duration) -> bool {
+        self.lag().is_some() && uptime < FOLLOWING_LAG_MAX.min(day)
     }
 
     /// Keeps on record in the control log whether this log has a mirror, until shutdown. A log on a new disk learns from there
@@ -137,15 +150,20 @@ impl MirrorLag {
     }
 
     /// Processes the report of a mirror that has stored the records up to `stored`, while the log ends with `head`.
-    pub(crate) async fn report(&self, stored: u64, head: u64) {
+    pub(crate) async fn report(&self, stored: u64, head: u64, wall_clock: Timestamp) {
         let (now, is_first) = (Instant::now(), self.progress.lock().is_none());
-        self.progress.lock().get_or_insert(Progress::since(now)).report(stored, head, now);
+        let confirmed = self.progress.lock().get_or_insert(Progress::since(now)).report(stored, head, now);
         if stored <= head {
             self.stored.fetch_max(stored, Ordering::Relaxed);
         }
         let was_awaited = self.is_awaited.swap(false, Ordering::Relaxed);
         if is_first || was_awaited {
             store(self.mark.clone(), &[]).await;
+        }
+
+        if let Some(confirmed) = confirmed {
+            let age_ms = u64::try_from(now.duration_since(confirmed).as_millis()).unwrap_or(u64::MAX);
+            self.complete_to.set(Timestamp::from_millis(wall_clock.millis().saturating_sub(age_ms))).await;
         }
     }
 }
@@ -165,17 +183,20 @@ impl Progress {
         Self { complete_to, awaited: None }
     }
 
-    fn report(&mut self, stored: u64, head: u64, now: Instant) {
+    /// Processes a report, and returns the time that it confirms, if any.
+    fn report(&mut self, stored: u64, head: u64, now: Instant) -> Option<Instant> {
         // The mirror has not noticed yet that this is another log.
         if stored > head {
-            return;
+            return None;
         }
-        if stored == head {
-            *self = Self::since(now);
-        } else if let Some((time, _)) = self.awaited.filter(|(_, sequence)| *sequence <= stored) {
+
+        let reached = self.awaited.filter(|(_, sequence)| *sequence <= stored).map(|(time, _)| time);
+        let confirmed = if stored == head { Some(now) } else { reached };
+        if let Some(time) = confirmed {
             *self = Self::since(time);
         }
         self.awaited.get_or_insert((now, head.saturating_add(u64::from(stored == head))));
+        confirmed
     }
 }
 
@@ -204,9 +225,19 @@ mod tests {
 
         let restarted = MirrorLag::new(directory.path());
         assert_eq!(is_awaited(&restarted), Some(true));
-        restarted.report(1, 1).await;
+        restarted.report(1, 1, Timestamp::default()).await;
         restarted.await_mirror().await;
         assert_eq!([&restarted, &MirrorLag::new(directory.path())].map(is_awaited), [Some(false); 2]);
+    }
+
+    #[tokio::test]
+    async fn a_mirror_that_reports_but_makes_no_progress_does_not_count() {
+        let directory = tempfile::tempdir().unwrap();
+        let lag = MirrorLag::new(directory.path());
+        lag.report(5, 5, Timestamp::from_millis(1_000)).await;
+        lag.report(5, 9, Timestamp::from_millis(2_000)).await;
+        lag.report(5, 20, Timestamp::from_millis(3_000)).await;
+        assert_eq!(lag.complete_to(), Some(Timestamp::from_millis(1_000)));
     }
 
     #[tokio::test]
@@ -214,7 +245,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let first = MirrorLag::new(directory.path());
         assert_eq!(first.lag(), None);
-        first.report(1, 1).await;
+        first.report(1, 1, Timestamp::default()).await;
         assert!(first.lag().is_some() && MirrorLag::new(directory.path()).lag().is_some());
     }
 }

@@ -135,13 +135,13 @@ impl BackupHistory {
         Ok(())
     }
 
-    /// Counts the keys with material that is on this Region's disk only, and newer than the last backup.
-    pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
+    /// Counts the keys with material that is on this Region's disk only, and newer than the `last` backup that counts.
+    pub(crate) fn keys_without_backup(&self, published: &PublishedState, last: Option<Timestamp>) -> usize {
         let mut counted = self.counted.lock();
         if let Some((keys, _)) = counted.filter(|(_, until)| Instant::now() < *until) {
             return keys;
         }
-        let (began, last) = (Instant::now(), self.last());
+        let began = Instant::now();
         let keys = published.read(|regional, control| keys_without_backup(regional, control, last));
         *counted = Some((keys, began + began.elapsed() * COUNT_REUSE));
         keys

@@ -22,9 +22,11 @@ pub(super) fn observe(node: &Handles) {
         "Generations in the backup folder with changes that this store has not merged",
         status.unrestored_generations.len(),
     );
+
+    let is_counted = node.backups.placement.is_required();
     gauge(
         "meridian_keys_without_backup",
-        "Keys with material that is on this Region's disk only, and in no backup",
-        node.backups.keys_without_backup(node.service.published()),
+        "Keys with material that is on this Region's disk only, and in no backup; 0 with backup.required = false",
+        if is_counted { node.backups.keys_without_backup(node.service.published()) } else { 0 },
     );
 }

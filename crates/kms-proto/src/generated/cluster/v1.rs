@@ -726,6 +726,9 @@ pub struct Verdict {
     /// Worst first. A healthy Region has none.
     #[prost(message, repeated, tag = "1")]
     pub findings: ::prost::alloc::vec::Vec<Finding>,
+    /// The further findings that the Region gets when the upgrade is finished.
+    #[prost(message, repeated, tag = "2")]
+    pub upcoming_findings: ::prost::alloc::vec::Vec<Finding>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Finding {

@@ -14,6 +14,7 @@ use crate::listen::Stopping;
 use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
 use crate::node::backups::installation;
 use crate::node::backups::ledger::{batches_key, receipt_row, reported_row};
+use crate::node::backups::placement::Placement;
 use crate::node::backups::positions::random_id;
 use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
@@ -53,6 +54,7 @@ const WRITE_BYTES: usize = 256 * 1024;
 struct Keeper {
     folder: Arc<BackupFolder>,
     files: RegionFiles,
+    placement: Arc<Placement>,
     source: Arc<BackupSource>,
     inspector: Inspector,
     shutdown: CancellationToken,
@@ -91,6 +93,7 @@ struct Full {
 /// Fails when no thread can be started.
 pub(crate) fn start(
     folder: Arc<BackupFolder>,
+    placement: Arc<Placement>,
     source: Arc<BackupSource>,
     caught_up: Arc<CaughtUp>,
     stopping: Arc<Stopping>,
@@ -104,6 +107,7 @@ pub(crate) fn start(
         inspector: Inspector::new(Arc::clone(&folder), Arc::clone(&source), caught_up, stopping),
         folder,
         files,
+        placement,
         source,
         shutdown,
         runtime: Handle::current(),
@@ -137,6 +141,10 @@ impl Keeper {
         let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
             let written = self.folder.checked_recorder().as_ref().map(|open| open.file);
+            // A mount or an unmount ends the open file.
+            if written.is_none() {
+                self.placement.compare();
+            }
             let inspected = self.inspector.inspect(&self.files);
             self.follow_facts();
 
