@@ -27,6 +27,7 @@ mod copies;
 mod cut_off;
 mod damaged_data;
 mod data_plane;
+mod defaults;
 mod deletion;
 mod development_cluster;
 mod disk_watch;

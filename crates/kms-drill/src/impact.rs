@@ -151,8 +151,12 @@ impl Before {
             impact.gaps.push(format!("Principals may be missing: {error}. A shorter --look-back reads less."));
         }
 
-        let question =
-            Question { without: Some(region.clone()), since: stage.settings.look_back, ..Question::default() };
+        let question = Question {
+            without: Some(region.clone()),
+            since: stage.settings.look_back,
+            mirror: stage.settings.mirror.clone(),
+            ..Question::default()
+        };
         let observer =
             Observer::new(Box::pin(readiness::forecast_within(&stage.operator, &question, FORECAST_LIMIT)).await);
         Ok(Self { region: region.clone(), impact, look_back, users, callers, instances, observer })

@@ -84,6 +84,8 @@ pub struct Settings {
     pub patience: Duration,
     /// How long before the outage a call counts as a use of the lost Region.
     pub look_back: Duration,
+    /// An audit mirror, which has the calls from before a lost disk.
+    pub mirror: Option<PathBuf>,
     /// How the drill calls the AWS API; `None` if it must not.
     pub api: Option<ApiSettings>,
     /// The directory of the report.

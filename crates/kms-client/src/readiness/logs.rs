@@ -98,7 +98,9 @@ impl<'a> Logs<'a> {
 
         let is_silent = self.silent.contains(region);
         if is_silent && self.mirror.is_none() {
-            return Err(ClientError::unavailable(format!("{region} does not answer, and no --mirror is given")));
+            return Err(ClientError::unavailable(format!(
+                "{region} does not answer, and there is no audit mirror to read; name one with --mirror"
+            )));
         }
         let sources = Sources {
             own: if is_silent { OwnLogs::None } else { OwnLogs::Running(self.client.clone(), Handle::current()) },

@@ -10,9 +10,11 @@ mod reconcile;
 mod records;
 mod search;
 mod tail;
+mod usual_mirror;
 mod verify;
 
 pub(super) use mirror::DevelopmentMirror;
+pub(super) use usual_mirror::usual_mirror;
 
 use super::cluster::{ClusterArgs, none_running};
 use crate::exit::Failure;
@@ -44,7 +46,7 @@ Examples:
   meridian audit reconcile --data-dir DIR           compares all Regions and their checkpoints
   meridian audit reconcile --key KEY                also lists every use of one key
   meridian audit archive --out /mnt/archive         move days older than 90 days
-  meridian audit mirror --out DIR --cluster prod    keep a verified copy on this machine
+  meridian audit mirror --cluster mirror-operator   keep a verified copy on this machine
 
 With --cluster, --online or --follow, the commands ask the running Regions, which record these
 requests. verify and reconcile fetch the files and check hashes and signatures themselves.
@@ -53,9 +55,10 @@ Otherwise they read audit/ in the Regions' data directories. DIR is the director
 cluster, of one of its Regions, or the data_dir of a node; the default is the development cluster
 that runs at --port. While a log is being written, its last line can be unfinished.
 
---mirror and --archive add their records, or are read alone if no cluster is named. Each record is
-read once, and the commands name the records that no source has. With --archive, those are a finding
-of verify and reconcile unless they have expired.
+--mirror and --archive add their records, or are read alone if no cluster is named. The mirror that
+the cluster file names needs no option. Each record is read once, and the commands name the records
+that no source has. With --archive, those are a finding of verify and reconcile unless they have
+expired.
 
 Exit codes: 0 no findings   1 findings, which are listed   2 wrong command line
   69 nothing to read, or a Region does not answer")]
@@ -81,7 +84,8 @@ pub(crate) struct AuditArgs {
 /// The option that names a mirror.
 #[derive(Debug, Args)]
 struct MirrorArg {
-    /// Also read the directory of `meridian audit mirror`, which has the records from before a lost disk.
+    /// Also read the directory of `meridian audit mirror`, which has the records from before a lost disk [default:
+    /// `audit_mirror` of the cluster file].
     #[arg(long, value_name = "DIR")]
     mirror: Option<PathBuf>,
 }
@@ -164,8 +168,8 @@ enum AuditCommand {
     Archive(archive::ArchiveArgs),
     /// Keep a verified copy of every Region's log on this machine, until SIGTERM or Ctrl-C.
     #[command(after_help = "Examples:
-  meridian audit mirror --out /var/lib/meridian-mirror --cluster mirror/cluster.toml
-  meridian audit mirror --out DIR --expire --keep-days 400 --cluster mirror/cluster.toml
+  meridian audit mirror --cluster prod/mirror-operator
+  meridian audit mirror --out DIR --expire --keep-days 400 --cluster prod/mirror-operator
 
 It needs the permission `read`, and resumes where it has stopped. The plain files only grow and their
 group can read them, so a log shipper can follow DIR/*/*/*.jsonl.
@@ -210,6 +214,9 @@ impl AuditArgs {
         }
         if self.online || self.cluster.names_file() {
             sources.own = OwnLogs::Running(self.cluster.connect()?, super::runtime()?.handle());
+            if mirror.is_none() && self.cluster.names_file() {
+                sources.mirror = usual_mirror(&self.cluster);
+            }
             return Ok(sources);
         }
 
@@ -231,11 +238,7 @@ impl AuditArgs {
         let is_development =
             self.data_dir.is_none() && !self.cluster.names_file() && !matches!(sources.own, OwnLogs::None);
         if is_development && mirror.is_none() {
-            let has_logs = |folder: &PathBuf| {
-                kms_audit::MirrorDirectory::logs(folder)
-                    .is_ok_and(|logs| logs.iter().any(|log| !log.files.pieces().is_empty()))
-            };
-            sources.mirror = DevelopmentMirror::folder(self.cluster.port()).filter(has_logs);
+            sources.mirror = usual_mirror(&self.cluster);
         }
         Ok(sources)
     }

@@ -1,6 +1,6 @@
 //! `meridian console`: the web console, on this machine.
 
-use super::audit::DevelopmentMirror;
+use super::audit::{DevelopmentMirror, usual_mirror};
 use super::cluster::ClusterArgs;
 use super::{drill, signals};
 use crate::exit::Failure;
@@ -40,7 +40,8 @@ pub(crate) struct ConsoleArgs {
     /// Directory whose subdirectories have the reports of drills.
     #[arg(long, value_name = "DIR", default_value = ".")]
     reports: PathBuf,
-    /// Directory of `meridian audit mirror`, for the records from before a lost disk [default: that of `meridian dev`].
+    /// Directory of `meridian audit mirror`, for the records from before a lost disk [default: `audit_mirror` of the
+    /// cluster file, or the mirror of `meridian dev`].
     #[arg(long, value_name = "DIR")]
     mirror: Option<PathBuf>,
     #[command(flatten)]
@@ -63,8 +64,8 @@ pub(crate) fn run(args: ConsoleArgs) -> anyhow::Result<()> {
     if !args.reports.is_dir() {
         return Err(Failure::usage(format!("--reports: {} is not a directory", args.reports.display())).into());
     }
-    let finder =
-        Finder { file: args.cluster.file().map(PathBuf::from), port: args.cluster.port(), mirror: args.mirror };
+    let mirror = args.mirror.or_else(|| usual_mirror(&args.cluster));
+    let finder = Finder { file: args.cluster.file().map(PathBuf::from), port: args.cluster.port(), mirror };
     super::runtime()?.block_on(async {
         let signals = signals::listen()?;
         let console = finder.bind(args.listen.unwrap_or(ANY_PORT), args.allow_changes, args.reports).await?;

@@ -227,6 +227,7 @@ async fn prepare(cluster: &ClusterArgs, program: Program, asked: Asked, given: S
         callers: given.callers,
         patience: given.patience,
         look_back: given.look_back,
+        mirror: super::audit::usual_mirror(cluster),
         api: (!given.no_api).then(|| program.api(given.endpoints, &found.tls.ca)).transpose()?,
         live_chart: given.report.as_ref().map(|directory| directory.join(DRILL_CHART)),
         report: given.report,

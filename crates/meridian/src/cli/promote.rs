@@ -40,7 +40,8 @@ pub(crate) struct PromoteArgs {
     /// Show the plan and change nothing.
     #[arg(long)]
     plan: bool,
-    /// With --from: the directory of `meridian audit mirror`, so that the plan can name a dead Region's applications.
+    /// With --from: the directory of `meridian audit mirror`, so that the plan can name a dead Region's applications
+    /// [default: `audit_mirror` of the cluster file].
     #[arg(long, value_name = "DIR", requires = "from")]
     mirror: Option<std::path::PathBuf>,
     #[command(flatten)]

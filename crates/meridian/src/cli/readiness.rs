@@ -1,6 +1,6 @@
 //! `meridian readiness`: which uses of keys would stop with a Region, and what repairs them.
 
-use super::audit::DevelopmentMirror;
+use super::audit::usual_mirror;
 use super::cluster::ClusterArgs;
 use super::time::{self, Point};
 use crate::output::{self, Format};
@@ -43,7 +43,8 @@ pub(crate) struct ReadinessArgs {
     /// and a home.
     #[arg(long, value_name = "FILE")]
     expected: Option<PathBuf>,
-    /// The directory of `meridian audit mirror`, for the calls of a Region that does not answer.
+    /// The directory of `meridian audit mirror`, for the calls of a Region that does not answer [default:
+    /// `audit_mirror` of the cluster file].
     #[arg(long, value_name = "DIR")]
     mirror: Option<PathBuf>,
     #[command(flatten)]
@@ -77,7 +78,7 @@ pub(crate) fn run(args: ReadinessArgs) -> anyhow::Result<()> {
         from,
         key: args.key,
         principal: args.principal,
-        mirror: args.mirror.or_else(|| own_mirror(&args.cluster)),
+        mirror: args.mirror.or_else(|| usual_mirror(&args.cluster)),
     };
 
     let mut forecast = super::runtime()?.block_on(readiness::forecast(&client, &question))?;
@@ -89,11 +90,6 @@ pub(crate) fn run(args: ReadinessArgs) -> anyhow::Result<()> {
         Format::Table => print(&forecast),
     }
     Ok(forecast.check()?)
-}
-
-/// Returns the mirror that a development cluster keeps.
-pub(super) fn own_mirror(cluster: &ClusterArgs) -> Option<PathBuf> {
-    if cluster.names_file() { None } else { DevelopmentMirror::folder(cluster.port()).filter(|folder| folder.exists()) }
 }
 
 fn print(forecast: &Forecast) {

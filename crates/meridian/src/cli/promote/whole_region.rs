@@ -66,7 +66,7 @@ async fn forecast(client: &Client, args: &PromoteArgs) -> Option<kms_client::Res
     let question = Question {
         without: Some(client.known(args.from.as_ref()?).ok()?),
         since: readiness::USUAL_PERIOD,
-        mirror: args.mirror.clone().or_else(|| crate::cli::readiness::own_mirror(&args.cluster)),
+        mirror: args.mirror.clone().or_else(|| crate::cli::audit::usual_mirror(&args.cluster)),
         ..Question::default()
     };
     let limit = if args.plan { FORECAST_LIMIT_OF_PLAN } else { FORECAST_LIMIT };
