@@ -25,6 +25,9 @@ x-node: &node
   build: *build
   restart: unless-stopped
   stop_grace_period: 30s
+  environment:
+    # All volumes of this trial are on one file system.
+    MERIDIAN__BACKUP__REQUIRED: "false"
   depends_on:
     setup: {condition: service_completed_successfully}
 

@@ -21,7 +21,7 @@ step_artefacts() {
 }
 
 # Installs the chart on a Kubernetes with a real kubelet, and follows its runbooks. Takes 13 min after
-# the builds of the image and of 0.5. Run it after a change of the chart, the agent, or a runbook.
+# the builds of the image and of 0.6. Run it after a change of the chart, the agent, or a runbook.
 # Needs root, Docker, micromamba and Debian 12. It is tested with cgroup v1 only.
 step_kubernetes() {
   python_environment

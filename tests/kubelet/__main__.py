@@ -1,6 +1,6 @@
 """`python -m kubelet [PART...]` starts a Kubernetes of one node, and runs these parts on it; all by default.
 
-MERIDIAN_TEST_BINARY saves the image's release build, and MERIDIAN_RELEASED_BINARY the build of 0.5.
+MERIDIAN_TEST_BINARY saves the image's release build, and MERIDIAN_RELEASED_BINARY the build of 0.6.
 """
 
 import subprocess

@@ -16,8 +16,8 @@ MANIFEST = ROOT / "deploy/kubernetes/application.yaml"
 REPOSITORY = "registry.example.net/meridian"
 VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
 RCLONE = "rclone=1.73.3"
-# The release 0.5, and the tag of its image.
-FORMER_COMMIT = "9abc14c"
+# The release 0.6, and the tag of its image.
+FORMER_COMMIT = "9a4732b"
 FORMER_TAG = "former"
 # The directories with `meridian` of either version.
 PRESENT_PROGRAMS = WORK / "present"

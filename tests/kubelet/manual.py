@@ -26,7 +26,7 @@ def printed(page: str, text: str, *languages: str) -> str:
 def rows() -> dict[str, str]:
     """Returns the commands of the table by their first column. Rows that only link to a section have none."""
     cells = re.findall(r"^\| (.+?) \| (.+) \|$", (DOCS / RUNBOOKS).read_text(), re.MULTILINE)
-    command = r"`((?:kubectl|helm|install_files|meridian audit) [^`]+)`"
+    command = r"`((?:kubectl|helm|install_files|meridian audit|rm -rf) [^`]+)`"
     return {step: "\n".join(re.findall(command, text)) for step, text in cells if re.search(command, text)}
 
 

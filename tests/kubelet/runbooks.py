@@ -27,7 +27,7 @@ UPGRADE_STEPS = ("`dpkg --install` of a new version, and the restart", "put the 
 
 
 def take_secrets_offline() -> None:
-    follow("install.md", f"backup-keys {OFFLINE}")
+    follow("install.md", f"prod {OFFLINE}")
 
 
 def bring_back(*files: str) -> None:
@@ -109,7 +109,7 @@ def the_mirror_and_the_bucket_are_added_under_a_quota() -> None:
         set_values(region, f"bucket.schedule={NEVER}")
         follow("sizing.md", "bucket.existingSecret", region)
     until_healthy()
-    follow(RUNBOOKS, "operator create audit-mirror", US)
+    follow(RUNBOOKS, "--from-file prod/mirror-operator", US)
     follow(RUNBOOKS, "auditMirror.existingSecret", US)
 
     shell(f"rm -rf {OFFLINE}; mkdir --parents {OFFLINE}")
@@ -159,7 +159,7 @@ def a_volume_is_enlarged_while_its_pod_runs() -> None:
 @runbook
 def a_copy_of_the_backup_folder_passes_a_restore_test() -> None:
     step("copy the backup folder", US)
-    command = f"meridian restore {US}.folder --identity {OFFLINE}/backup-keys/identity.key --test"
+    command = f"meridian restore {US}.folder --identity {OFFLINE}/prod/backup-keys/identity.key --test"
     [report] = json.loads(shell(f"{command} --output json"))["regions"]
     equal((report["region"], report["keys_used"], report["aliases"]), (US, 2, 1))
 
@@ -180,12 +180,12 @@ def a_region_that_lost_both_volumes_is_restored_from_the_bucket() -> None:
     eventually("the Region is incomplete", lambda: "incomplete" in shell(status), PATIENCE_SECONDS)
     judge.check()
 
-    bring_back("backup-keys/identity.key")
+    bring_back("prod/backup-keys/identity.key")
     follow("sizing.md", "rclone copy bucket:backups")
     follow("sizing.md", "meridian restore fetched/backups")
     restore = for_home_region("lost-disk.md", "eu-west-1.folder").splitlines()[-1]
     execute(restore.replace(f"{US}.folder", "fetched/backups"), US)
-    shell("rm backup-keys/identity.key")
+    shell("rm prod/backup-keys/identity.key")
     check_single_region_key()
 
 
@@ -240,7 +240,8 @@ def the_sidecars_follow_a_new_authority() -> None:
     continue_with_authority()
 
     give_applications_the_authority()
-    follow(RUNBOOKS, "operator create audit-mirror", US)
+    step("give the audit mirror a new directory")
+    follow(RUNBOOKS, "--from-file prod/mirror-operator", US)
     continue_with_authority()
 
     install_everywhere("certificate and key")
@@ -280,7 +281,7 @@ def the_files_of_a_node_that_does_not_run_can_be_fetched() -> None:
     follow(RUNBOOKS, "delete pod meridian-stopped", AP)
     step("systemctl start", AP)
 
-    shell(f"meridian restore {AP}.backup --identity {OFFLINE}/backup-keys/identity.key --verify")
+    shell(f"meridian restore {AP}.backup --identity {OFFLINE}/prod/backup-keys/identity.key --verify")
     shell(f"mkdir {AP}.data; mv {AP}.audit {AP}.data/audit; meridian audit verify --data-dir {AP}.data")
 
 

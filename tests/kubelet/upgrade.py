@@ -1,4 +1,4 @@
-"""Upgrades three Regions from the program and the chart of 0.5, while the application calls."""
+"""Upgrades three Regions from the program and the chart of 0.6, while the application calls."""
 
 import re
 import sys
@@ -30,15 +30,16 @@ def the_former_release_serves_the_application() -> None:
     node.use_programs(images.FORMER_PROGRAMS)
     installation.prepare()
     images.extract_former(HOME, "deploy/helm")
-    follow("containers.md", "meridian init")
-    # The former chart has no value `region`.
-    execute(
-        printed("containers.md", "install meridian").replace("region=$region", f"image.tag={images.FORMER_TAG}"), ""
-    )
+    # The former `init` creates no key pair.
+    shell("meridian backup keygen --out backup-keys")
+    recipient = "--backup-recipient backup-keys/recipient.pub"
+    execute(printed("containers.md", "meridian init").replace("--containers", f"--containers {recipient}"), "")
+    tag = f"image.tag={images.FORMER_TAG}"
+    execute(printed("containers.md", "install meridian").replace("region=$region", f"region=$region,{tag}"), "")
     installation.point_names()
     until_healthy()
     installation.create_role_and_key()
-    equal(levels(), [(10, 10)] * 3)
+    equal(levels(), [(11, 11)] * 3)
 
     shell(f"rm -r deploy; ln -s {ROOT}/deploy deploy")
     node.use_programs(images.PRESENT_PROGRAMS)
@@ -65,7 +66,7 @@ def all_regions_are_upgraded_one_after_the_other() -> None:
     follow("upgrades.md", "meridian upgrade finish")
     finished = levels()
     equal(len(finished), 3)
-    holds(all(readable == in_force > 10 for readable, in_force in finished), f"the levels are {finished}")
+    holds(all(readable == in_force > 11 for readable, in_force in finished), f"the levels are {finished}")
 
 
 if __name__ == "__main__":

@@ -162,10 +162,12 @@ def a_restricted_namespace_admits_three_releases_and_their_pods() -> None:
     server.stub("cert-manager.io", "Certificate")
     for kind in ["ServiceMonitor", "PrometheusRule"]:
         server.stub("monitoring.coreos.com", kind)
-    call(*operator("backup", "keygen", "--out=keys"))
-    cluster = ["--out=prod", "--cluster-id=prod", "--account=111122223333", "--backup-recipient=keys/recipient.pub"]
+    cluster = ["--out=prod", "--cluster-id=prod", "--account=111122223333"]
     call(*operator("init", "--containers", *cluster, *(f"--region={it}={it}-peer.{NAMESPACE}.svc" for it in VALUES)))
     for region, values in VALUES.items():
+        # The volumes of this test are directories of one file system.
+        file = work / "prod" / region / "node.toml"
+        file.write_text(file.read_text().replace("[backup]\n", "[backup]\nrequired = false\n"))
         server.put_secret(region, work / "prod" / region)
         helm("install", region, values=values | {"existingSecret": region})
         pods[region] = server.create(pod_of(server.get("statefulset", region)))
@@ -212,8 +214,7 @@ def the_pods_form_a_cluster_although_the_founder_starts_last() -> None:
 
 @claim
 def the_mirror_keeps_a_verified_copy_of_every_region() -> None:
-    call(*operator("operator", "create", "mirror", "--rights=read", "--out=mirror", "--cluster=prod"))
-    server.put_secret("mirror", work / "mirror")
+    server.put_secret("mirror", work / "prod/mirror-operator")
     helm("upgrade", US, values=VALUES[US] | {"existingSecret": US, "auditMirror": {"existingSecret": "mirror"}})
     pod = server.create(pod_of(server.get("statefulset", f"{US}-mirror")))
     options = [f"--name={PREFIX}-pod-mirror", "--network", NETWORK]

@@ -147,7 +147,7 @@ def from_offline_storage(*files: str) -> Iterator[None]:
 def take_secrets_offline() -> None:
     follow("5. Take the secrets offline")
     keys = "-name '*.key' -o -name 'node-key.pem' -o -name '*ca-key.pem'"
-    equal(admin(f"find prod backup-keys {keys}"), "", "the keys on the administrator's machine")
+    equal(admin(f"find prod {keys}"), "", "the keys on the administrator's machine")
 
 
 def build_package(version: str | None) -> None:
@@ -175,6 +175,9 @@ def the_installation_page_gives_three_regions() -> None:
     eventually(
         "the mirror has verified copies", lambda: machines.succeeds(ADMIN, f"{MIRROR_CHECK} | grep -q {AP}/0001")
     )
+    searched = machines.run(ADMIN, f"meridian audit verify {CLUSTER}")
+    holds(f"{AP}/0001" in searched, "the cluster file names the mirror")
+    holds("cannot read it" in admin(f"meridian audit verify {CLUSTER}"), "a user outside its group is warned")
     take_secrets_offline()
     secrets.update({region: encrypt(region) for region in hosts})
     for region, host in hosts.items():
@@ -332,7 +335,7 @@ def a_lost_disk_is_restored_from_the_backup_folder() -> None:
     healthy()
     follow("A Region has lost its disk", 1)
     holds(secrets[EU].key in kms(EU, "list-keys"), "the single-Region key is back without a command")
-    with from_offline_storage("backup-keys/identity.key"):
+    with from_offline_storage("prod/backup-keys/identity.key"):
         follow("Restore a Region that lost its disk")
     decrypts(EU, secrets[EU])
 
@@ -355,7 +358,7 @@ def a_new_authority_ends_the_former_operator_certificate() -> None:
     heading = "Replace the authority"
     holds("Step 2 of 4" in follow(heading, 0, 1, 2, 3), "every Region trusts both authorities")
     follow("Back up every day")
-    follow("4. Use it", 1)
+    follow("Renew certificates", 2)
     holds("Step 3 of 4" in follow(heading, 3), "the backup timer and the mirror have new certificates")
     holds("Step 4 of 4" in follow(heading, 4, 5, 3), "every Region has a new certificate")
     holds("is replaced" in follow(heading, 1, 2, 3), "every Region has dropped the former authority")
@@ -374,12 +377,13 @@ def a_new_authority_ends_the_former_operator_certificate() -> None:
 def a_lost_cluster_is_restored_on_new_machines() -> None:
     machines.destroy(*hosts.values())
     machines.create(*hosts.values())
-    admin("mv prod prod.lost; rm -r /media/offline/prod")
-    follow("2. Make the cluster", 1)
+    admin("mv prod prod.lost; mv /media/offline/prod /media/offline/prod.lost")
+    admin(f"{BLOCKS['2. Make the cluster', 0].rstrip()} --backup-recipient prod.lost/backup-keys/recipient.pub")
     follow("3. Install each machine")
     healthy()
-    with from_offline_storage("backup-keys/identity.key"):
-        follow("Restore a cluster that was lost as a whole")
+    admin("cp -r /media/offline/prod.lost/backup-keys prod")
+    follow("Restore a cluster that was lost as a whole")
+    take_secrets_offline()
     for region in hosts:
         decrypts(region, secrets[region])
         decrypts(region, secrets["all"])

@@ -21,9 +21,8 @@ def node(*options: str) -> Iterator[str]:
     """Runs a cluster of one Region until it is healthy, and yields its container."""
     with tempfile.TemporaryDirectory() as work:
         meridian = ["docker", "run", "--rm", "--network=none", "--user=0", f"--volume={work}:/work", "-w=/work", IMAGE]
-        call(*meridian, "backup", "keygen", "--out=keys")
         cluster = ["--out=prod", "--cluster-id=prod", "--account=111122223333", "--region=us-east-1=127.0.0.1"]
-        call(*meridian, "init", "--containers", "--backup-recipient=keys/recipient.pub", *cluster)
+        call(*meridian, "init", "--containers", *cluster)
         call("chown", "-R", "65532:65532", f"{work}/prod/us-east-1")
         volumes = [f"-v={work}/prod/us-east-1:/etc/meridian:ro", "-v=/var/lib/meridian", "-v=/var/backups/meridian"]
         name = f"{PREFIX}-image"

@@ -53,6 +53,8 @@ class Machines:
             *("--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined"),
             # A node recognises a copy of its data by the creation time of a file, which an overlay may not have.
             "--volume=/var/lib",
+            # The other volume that docs/install.md asks for.
+            "--tmpfs=/var/backups",
             f"--volume={sysconfig.get_path('purelib')}:/opt/python:ro",
         ]
         for host in hosts:

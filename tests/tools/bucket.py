@@ -233,6 +233,7 @@ def run(binary: Path, _prefix: Path) -> None:
     install = partial(Installed, str(binary), {US: HOSTS[US]}, "prod", *recipient)
     with server(*s3), Link(LINK, SERVER) as link, install() as cluster:
         Path("prod").symlink_to(cluster.directory)
+        shutil.copytree("backup-keys", "prod/backup-keys")
         cluster.start(US)
         eventually("the S3 server listens", is_listening)
         site = Site(cluster, link)

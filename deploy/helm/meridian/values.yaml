@@ -98,16 +98,16 @@ audit:
     # A claim of your own instead.
     existingClaim: ""
 
-# The backup folder. It needs backup.recipient, which `meridian init --backup-recipient` sets.
+# The backup folder. Disable it only for a cluster from `meridian init --no-backup`, which needs that.
 backups:
   enabled: true
   size: 10Gi
-  # Choose storage that does not fail together with the data.
+  # Choose storage that does not fail together with the data. On the data's file system, the Region is not backed up.
   storageClass: ""
 
 # A verified copy of the audit logs of all Regions, in a pod on another Kubernetes node than this Region's.
 auditMirror:
-  # The Secret with the directory of `meridian operator create audit-mirror --permission read`. Without it no mirror runs.
+  # The Secret with the directory `mirror-operator` of `meridian init`. Without it no mirror runs.
   existingSecret: ""
   size: 50Gi
   # Choose storage that does not fail together with the data.
