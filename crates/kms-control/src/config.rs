@@ -127,6 +127,11 @@ impl ControlConfig {
         self.heartbeat_ms.saturating_mul(2).min(self.after_lease_min_ms() - 1)
     }
 
+    /// Returns the round trip from which on a leader gets no lease from a member.
+    pub(crate) fn heartbeat_deadline(&self) -> Duration {
+        Duration::from_millis(self.heartbeat_deadline_ms())
+    }
+
     /// Returns the deadline of a call to a peer that needs no majority. It is longer than the lease, because an answer
     /// that waits for a busy disk must not end the connection.
     pub(crate) fn call_deadline(&self) -> Duration {

@@ -9,6 +9,7 @@
 //! - A command that this version cannot read halts the node; it is never skipped.
 //! - A peer acts for the Region in its certificate and for no other.
 
+mod backlog;
 mod config;
 mod error;
 mod founding_id;
@@ -33,8 +34,8 @@ pub use log_store::{LogStore, time_of_entry};
 pub use marker::is_new_copy;
 pub use node::inventory::NoAnswer;
 pub use node::{
-    ControlNode, ControlPorts, ControlRole, ControlStatus, Doubt, GiveUpError, Hold, LogPosition, MemberPart,
-    MemberStatus, PeerClocks, PeerProbe, StateFault, Survey, SurveyedMember,
+    CommitObstacle, ControlNode, ControlPorts, ControlRole, ControlStatus, Doubt, GiveUpError, Hold, LogPosition,
+    MemberPart, MemberStatus, PeerClocks, PeerProbe, StateFault, Survey, SurveyedMember,
 };
 pub use owner::StoreOwner;
 pub use ports::{

@@ -1,5 +1,6 @@
 //! Calls to the other Regions. Every call has a deadline of its own, because TCP takes minutes to notice a dead peer.
 
+use crate::backlog::Backlog;
 use crate::config::Member;
 use crate::founding_id::FoundingId;
 use crate::members::Members;
@@ -52,6 +53,7 @@ pub(crate) struct Link {
     pub(crate) member: Member,
     client: PeerClient,
     snapshots: PeerClient,
+    pub(crate) backlog: Arc<Backlog>,
     founding: Arc<FoundingId>,
     own_process: ProcessId,
     /// [`PeerDialer::generation`] when the link was created.
@@ -115,13 +117,29 @@ impl Links {
         self.members.view().find(node_id).map(|member| self.direct_to(member))
     }
 
-    /// Creates a link to a node through the member `relay`. Snapshots stay on the direct link, because the relay's own
-    /// heartbeats would wait behind them.
+    /// Creates a link to a node through the member `relay`. Snapshots have a tunnel of their own, in the relay's connection
+    /// for snapshots, so that no heartbeat waits behind them.
     pub(crate) fn relayed(&self, node_id: u64, relay: u64) -> Option<Link> {
-        let (direct, relay) = (self.direct(node_id)?, self.direct(relay)?);
-        let open: OpenTunnel = Arc::new(move || Box::pin(tunnel::open(relay.client(), node_id)));
-        let client = client(self.dialer.relayed_channel(&direct.member.region, open));
-        Some(Link { client, replaced: CancellationToken::new(), ..direct })
+        let direct = self.direct(node_id)?;
+        let relay = self.direct(relay)?;
+        let through = |carrier: fn(&Link) -> PeerClient| {
+            let relay = relay.clone();
+            let open: OpenTunnel = Arc::new(move || Box::pin(tunnel::open(carrier(&relay), node_id)));
+            client(self.dialer.relayed_channel(&direct.member.region, open))
+        };
+
+        Some(Link {
+            client: through(Link::client),
+            snapshots: through(Link::snapshot_client),
+            backlog: Arc::default(),
+            replaced: CancellationToken::new(),
+            ..direct
+        })
+    }
+
+    /// Returns whether the calls to a node are relayed now.
+    pub(crate) fn is_relayed(&self, node_id: u64) -> bool {
+        self.preferred.borrow().contains_key(&node_id)
     }
 
     /// Uses a relayed link for the calls to its member.
@@ -189,6 +207,7 @@ impl Link {
             generation: dialer.generation(),
             client: client(dialer.channel(&member.region, &member.address)),
             snapshots: client(dialer.snapshot_channel(&member.region, &member.address)),
+            backlog: Arc::default(),
             replaced: CancellationToken::new(),
         }
     }
@@ -207,6 +226,7 @@ impl Link {
             generation: 0,
             client: PeerClient::new(channel.clone()),
             snapshots: PeerClient::new(channel),
+            backlog: Arc::default(),
             replaced: CancellationToken::new(),
         }
     }

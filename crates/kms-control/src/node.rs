@@ -5,13 +5,13 @@ mod catch_up;
 mod clocks;
 mod clones;
 mod confirmation;
+mod connectivity;
 mod currency;
 mod divergence;
 mod follow;
 mod format_level;
 mod former;
 mod founding;
-mod handover;
 mod hold;
 mod introduction;
 pub(crate) mod inventory;
@@ -19,7 +19,9 @@ mod joining;
 mod member_status;
 mod members_file;
 mod membership;
+mod obstacle;
 mod probes;
+mod progress;
 mod propose;
 mod raft_members;
 mod recover;
@@ -78,6 +80,7 @@ pub(crate) use clones::Unconfirmed;
 pub(crate) use follow::LocalRefusal;
 pub use hold::Hold;
 pub use member_status::{MemberPart, MemberStatus};
+pub use obstacle::CommitObstacle;
 pub use recover::{GiveUpError, LogPosition, Survey, SurveyedMember};
 pub use standing::Doubt;
 pub use status::{ControlRole, ControlStatus, PeerProbe};
@@ -132,8 +135,8 @@ pub(crate) struct Inner {
     pub(crate) joining: Joining,
     founding: founding::Founding,
     pub(crate) founding_id: Arc<FoundingId>,
-    pub(crate) heard: handover::Heard,
-    confirmed: handover::Confirmed,
+    reports: connectivity::Reports,
+    progress: progress::ProgressRule,
     pub(crate) filled: catch_up::Filled,
     /// Notified for each heartbeat or entry that Raft accepts from a leader.
     pub(crate) leader_accepted: Notify,
@@ -227,8 +230,8 @@ impl ControlNode {
             members,
             links,
             ports,
-            heard: handover::Heard::default(),
-            confirmed: handover::Confirmed::default(),
+            reports: connectivity::Reports::default(),
+            progress: progress::ProgressRule::default(),
             filled: catch_up::Filled::default(),
             leader_accepted: Notify::new(),
             given_up,
@@ -349,7 +352,7 @@ impl Inner {
         spawn(Box::pin(suspicion::settle(Arc::clone(self))));
         spawn(Box::pin(follow::report_changes(Arc::clone(self))));
         spawn(Box::pin(format_level::raise(Arc::clone(self))));
-        spawn(Box::pin(handover::to_better_connected(Arc::clone(self))));
+        spawn(Box::pin(progress::apply_rule(Arc::clone(self))));
         spawn(Box::pin(recover::form_groups(Arc::clone(self))));
     }
 

@@ -28,8 +28,8 @@ use tonic::{Request, Response, Status, Streaming};
 const RAFT_CALLS_MAX: usize = 256;
 /// Proposals and reads of other Regions at one time. Further ones are refused, and the Region repeats them.
 const CLIENT_CALLS_MAX: usize = 2_048;
-/// Tunnels of other Regions at one time: one in each direction between any two members.
-const TUNNELS_MAX: usize = MEMBERS_MAX * MEMBERS_MAX;
+/// Tunnels of other Regions at one time: one for calls and one for snapshots, from any member to any other.
+const TUNNELS_MAX: usize = 2 * MEMBERS_MAX * MEMBERS_MAX;
 
 /// Answers the peers of one node.
 pub(crate) struct PeerService {
@@ -131,6 +131,10 @@ impl Peer for PeerService {
         self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
         let pre_vote = request.get_ref().pre_vote;
         let ballot = wire::vote_request_from_pb(*request.get_ref()).map_err(malformed)?;
+        // A leader that hands over has chosen a member that it reaches, perhaps one that has only just returned.
+        if ballot.leadership_transfer_from.is_none() {
+            self.inner.check_progress(&vote)?;
+        }
         // A node that may have lost votes and entries does not vote.
         self.inner
             .may_vote(&ballot)
@@ -314,9 +318,6 @@ impl Peer for PeerService {
                 .ok_or_else(no_member);
         }
         self.inner.note_prober(region, ProcessId::of_caller(&request));
-        if !request.get_ref().relayed {
-            self.inner.heard.note(node_id);
-        }
         let answer = self.inner.answer_probe(node_id, request.into_inner()).await;
         Ok(Response::new(answer.map_err(|error| Status::unavailable(error.to_string()))?))
     }

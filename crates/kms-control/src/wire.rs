@@ -88,6 +88,7 @@ pub(crate) fn append_to_pb(request: AppendEntriesRequest<TypeConfig>, to_node_id
         prev_log_id: request.prev_log_id.as_ref().map(log_id_to_pb),
         entries: request.entries.into_iter().map(entry_to_pb).collect(),
         leader_commit: request.leader_commit.as_ref().map(log_id_to_pb),
+        prev_entry_sha256: None,
         to_node_id,
     }
 }
@@ -158,6 +159,7 @@ pub(crate) fn vote_response_to_pb(response: &VoteResponse<TypeConfig>) -> pb::Vo
         vote: Some(vote_to_pb(&response.vote)),
         granted: response.vote_granted,
         last_log_id: response.last_log_id.as_ref().map(log_id_to_pb),
+        last_entry_sha256: None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! Entries and heartbeats to a peer as a stream. A request does not wait for the answer to the one before, so that
 //! successive proposals cost one round trip each. Every answer has a deadline of its own.
 
+use crate::backlog::{Backlog, carrying_time};
 use crate::links::{CallError, Link, within};
 use crate::types::{LogId, TypeConfig};
 use crate::wire;
@@ -11,42 +12,54 @@ use openraft::OptionalSend;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use prost::Message;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
-/// Bytes that a slow link carries in a millisecond. Long messages get more time by it, and so do those queued behind
-/// them.
-const BYTES_PER_MS: usize = 32;
-
-/// Deadlines of the requests that have no answer yet, oldest first.
+/// The requests that have no answer yet.
 #[derive(Debug, Default)]
 struct Unanswered {
-    deadlines: Mutex<VecDeque<Instant>>,
+    /// The deadline of each and the bytes of its entries, oldest first.
+    requests: Mutex<VecDeque<(Instant, usize)>>,
     added: Notify,
+    backlog: Arc<Backlog>,
+}
+
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        self.backlog.remove(self.lock().iter().map(|(_, length)| length).sum());
+    }
 }
 
 impl Unanswered {
-    /// Adds a request of `length` bytes. Its deadline is `deadline` plus the time that a slow link needs to carry it.
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(Instant, usize)>> {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a request with `length` bytes of entries. Its deadline is `deadline` plus the time that a slow link needs to
+    /// carry them and those before them.
     fn add(&self, length: usize, deadline: Duration) {
-        let carrying = Duration::from_millis(u64::try_from(length / BYTES_PER_MS).unwrap_or(u64::MAX));
-        let mut deadlines = self.deadlines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = self.lock();
         let earliest = Instant::now() + deadline;
-        let begins = deadlines.back().map_or(earliest, |before| earliest.max(*before));
-        deadlines.push_back(begins + carrying);
-        drop(deadlines);
+        let begins = requests.back().map_or(earliest, |(before, _)| earliest.max(*before));
+        requests.push_back((begins + carrying_time(length), length));
+        self.backlog.add(length);
+        drop(requests);
+
         self.added.notify_one();
     }
 
     fn remove_oldest(&self) {
-        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+        if let Some((_, length)) = self.lock().pop_front() {
+            self.backlog.note_answer(length);
+        }
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.deadlines.lock().unwrap_or_else(PoisonError::into_inner).front().copied()
+        self.lock().front().map(|(deadline, _)| *deadline)
     }
 
     /// Returns once the oldest request is overdue.
@@ -118,11 +131,15 @@ impl Call {
         requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
         deadline: Duration,
     ) -> Result<Self, CallError> {
-        let unanswered = Arc::new(Unanswered::default());
+        let unanswered = Arc::new(Unanswered {
+            requests: Mutex::default(),
+            added: Notify::new(),
+            backlog: Arc::clone(&link.backlog),
+        });
         let (sent, to_node_id) = (Arc::clone(&unanswered), link.member.node_id);
         let requests = requests.map(move |request| {
             let request = wire::append_to_pb(request, to_node_id);
-            sent.add(request.encoded_len(), deadline);
+            sent.add(request.entries.iter().map(Message::encoded_len).sum(), deadline);
             request
         });
         let mut client = link.client();
@@ -163,6 +180,7 @@ fn answers_of(call: Option<Call>, deadline: Duration) -> impl Stream<Item = Answ
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backlog::BYTES_PER_MS;
     use crate::types::Vote;
     use futures::FutureExt as _;
 

@@ -16,6 +16,14 @@ impl Filled {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
+    /// Returns after this time if nothing has ever arrived, and otherwise never.
+    async fn nothing_within(&self, length: Duration) {
+        tokio::time::sleep(length).await;
+        if self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Returns once nothing has arrived for this long, counted from `since`.
     async fn silence(&self, since: Instant, length: Duration) {
         loop {
@@ -34,8 +42,8 @@ impl ControlNode {
     /// Has no deadline while a leader fills this node: a large snapshot over a slow link takes hours.
     ///
     /// # Errors
-    /// `NoMajority` when no majority answers within `timeout`, or when the leader then sends nothing for a
-    /// minute. `Stopped` when the control log has stopped.
+    /// `NoMajority` when no majority answers within `timeout`, when the leader then does not call this node within twice
+    /// that time, or when it stops sending for a minute. `Stopped` when the control log has stopped.
     pub async fn catch_up(&self, timeout: Duration) -> Result<u64, ControlLogError> {
         let inner = &self.inner;
         // Not `timeout`: on a slow link, one message with entries takes longer than several elections.
@@ -47,6 +55,8 @@ impl ControlNode {
                 tokio::select! {
                     applied = inner.applied(index) => applied.map(|()| index),
                     () = silence() => no_majority.clone(),
+                    // Heartbeats arrive early on a slow link too. Without one, the leader cannot connect to this node.
+                    () = inner.filled.nothing_within(timeout * 2) => no_majority.clone(),
                 }
             };
             tokio::select! {

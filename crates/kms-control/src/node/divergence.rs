@@ -145,7 +145,8 @@ impl Inner {
 
     /// Returns the member that leads, and the index up to which a majority confirms its log.
     async fn find_leader(&self) -> Option<(Link, u64)> {
-        let asked = self.links.all().into_iter().map(|link| async move {
+        let links = self.members.peers().into_iter().filter_map(|member| self.links.get(member.node_id));
+        let asked = links.map(|link| async move {
             match link.read_index(self.config.call_deadline() * 2).await.ok()?.result? {
                 pb::read_index_response::Result::Index(index) => Some((link, index)),
                 pb::read_index_response::Result::NotLeader(_) => None,

@@ -155,7 +155,8 @@ impl Others for Seen<'_> {
 
     fn may_vote(&self, node_id: u64) -> bool {
         let probes = self.inner.peer_probes();
-        let answers = probes.iter().any(|peer| peer.node_id == node_id && peer.reachable && !peer.joining);
+        let is_called = probes.iter().any(|peer| peer.node_id == node_id && self.inner.calls(peer));
+        let answers = is_called && !self.inner.reports.of(node_id).joining;
         // A new member has copied this leader's state. With a vote, it would make a wrong one the majority's.
         answers && self.inner.lacks_at_most(node_id, MISSING_ENTRIES_MAX) && self.inner.state_fault().is_none()
     }

@@ -5,7 +5,7 @@ use super::status::{ControlRole, PeerProbe};
 use super::{Inner, relaying};
 use crate::ControlError;
 use crate::config::Member;
-use crate::links::{Link, ProcessId};
+use crate::links::{CallError, Link, ProcessId};
 use crate::log_store::Position;
 use crate::members::Progress;
 use crate::ports::MissingMaterial;
@@ -22,13 +22,18 @@ use tokio::time::Instant;
 
 /// A cluster counts as idle when its members have agreed on the same last entry for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
-/// Probes of an idle cluster are about this many times further apart. The interval must stay shorter than the time for
-/// which a member counts as connected after its last probe.
+/// Probes of an idle cluster are about this many times further apart.
 const IDLE_FACTOR: u32 = 3;
 /// Time for a member's first answer. The nodes of a new cluster never start at the same instant.
 const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Time between two log lines about a member that stays unreachable.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
+/// Padding of a large probe and of its answer: more than one packet of a path with the usual MTU of 1,500 bytes.
+static PADDING: [u8; 2_048] = [0; 2_048];
+/// Time between two large probes of a link that works.
+const LARGE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// Further time for a large probe: a link of 10 KB/s carries the padding there and back in it.
+const LARGE_PROBE_ALLOWANCE: Duration = Duration::from_millis(400);
 
 /// The latest answer of every member that has been asked.
 #[derive(Debug, Default)]
@@ -141,6 +146,7 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
     let mut applied = inner.shared.applied_index();
     let (mut was_reachable, mut last_index, mut due) = (None, None, Instant::now());
     let (mut since, mut logged) = (due, due);
+    let mut large_due = due + LARGE_PROBE_INTERVAL;
     loop {
         if inner.probes.is_idle() {
             let interval = inner.config.probe_interval();
@@ -157,8 +163,16 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
         let Some(link) = inner.links.direct(node_id) else { continue };
         let digest_index = *applied.borrow_and_update();
         let applied_entry = inner.applied_entry();
-        let answer = link.probe(pb::ProbeRequest { digest_index, ..inner.probe_request(node_id) }, deadline).await;
+        let mut answer = link.probe(pb::ProbeRequest { digest_index, ..inner.probe_request(node_id) }, deadline).await;
         let round_trip = asked.elapsed();
+        let now = inner.ports.clock.now();
+
+        // A link that drops large packets passes small probes, also on each new connection after a stalled one.
+        if answer.is_ok() && (*failed.borrow() > 0 || asked >= large_due) {
+            large_due = asked + LARGE_PROBE_INTERVAL;
+            answer = probe_large(inner, &link).await.and(answer);
+        }
+
         let problem = match &answer {
             Ok(answer) if inner.take_answer(&link, answer).await => None,
             Ok(_) => Some("it answers for another cluster or node".to_owned()),
@@ -172,7 +186,6 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
             inner.probes.note_unsettled();
         }
         last_index = digest_index;
-        let now = inner.ports.clock.now();
         inner.probes.update(&link.member, |peer| {
             peer.reachable = problem.is_none();
             if let (None, Ok(answer)) = (&problem, &answer) {
@@ -209,6 +222,14 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
             tracing::warn!(region = %link.member.region, problem, for_seconds, "peer still unreachable");
         }
     }
+}
+
+/// Checks that a link carries large packets in both directions.
+async fn probe_large(inner: &Inner, link: &Link) -> Result<(), CallError> {
+    let padding = bytes::Bytes::from_static(&PADDING);
+    let request = pb::ProbeRequest { padding, ..inner.probe_request(link.member.node_id) };
+    let answer = link.probe(request, inner.config.call_deadline() + LARGE_PROBE_ALLOWANCE).await;
+    answer.map(drop).map_err(|error| CallError::Unreachable(format!("a small probe passed, but no large one: {error}")))
 }
 
 /// Reads the keys that the peer reports. IDs that cannot be read stay in the count.
@@ -248,6 +269,7 @@ impl Inner {
             members,
             relayed: false,
             signing_keys: signing_keys.into_iter().map(Into::into).collect(),
+            padding: bytes::Bytes::new(),
         }
     }
 
@@ -267,6 +289,7 @@ impl Inner {
             return false;
         }
         self.processes.note_answer(&member.region, answer.process_id.map(ProcessId));
+        self.reports.record(answer);
         let compared = async {
             self.sighted(member.node_id, answer, progress)?;
             self.compare_with_sighting(answer.seen.map(Position::from_pb).transpose()?).await
@@ -322,6 +345,8 @@ impl Inner {
             process_id: Some(self.links.own_process.0),
             group_epoch: self.members.progress().group_epoch,
             voters: self.voters().into_iter().collect(),
+            connectivity: Some(self.connectivity()),
+            padding: request.padding,
         })
     }
 }

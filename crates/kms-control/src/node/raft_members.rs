@@ -20,6 +20,14 @@ impl Inner {
         self.raft_membership().voter_ids().collect()
     }
 
+    /// Returns whether a member lacks no more of this leader's entries than the limit.
+    pub(super) fn lacks_at_most(&self, node_id: u64, entries: u64) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = metrics.replication.as_ref().and_then(|all| all.get(&node_id)).and_then(Option::as_ref);
+        matched.is_some_and(|id| id.index.saturating_add(entries) >= metrics.last_log_index.unwrap_or_default())
+    }
+
     /// Returns the Region that a node serves or served.
     pub(crate) fn region_of(&self, node_id: u64) -> Option<RegionName> {
         let known = self.members.view().find(node_id).map(|member| member.region.clone());

@@ -294,7 +294,9 @@ impl Inner {
             let position = answer.position.map(Position::from_pb).transpose().ok()?;
             let is_genuine = self.take_answer(link, &answer).await;
             let last = position.and_then(|position| position.last);
-            is_genuine.then_some((node_id, Alive { last, in_doubt: answer.joining, connected: answer.connected }))
+            // Any member that answers it is alive, also a stalled leader.
+            let connected = answer.connectivity.map_or(answer.connected, |connectivity| connectivity.direct);
+            is_genuine.then_some((node_id, Alive { last, in_doubt: answer.joining, connected }))
         });
         let mut alive: BTreeMap<u64, Alive> = join_all(asked).await.into_iter().flatten().collect();
         let own = self.config.node_id;

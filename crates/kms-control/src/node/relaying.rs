@@ -21,11 +21,11 @@ pub(super) async fn while_broken(inner: &Inner, node_id: u64, mut failed: watch:
     }
 }
 
-/// Tries each member that is connected to the target in turn, until the future is dropped.
+/// Tries each member that reaches the target in turn, until the future is dropped.
 async fn through_any(inner: &Inner, node_id: u64) {
     loop {
         for relay in inner.peer_probes() {
-            if relay.reachable && relay.connected.contains(&node_id) {
+            if relay.reachable && inner.reports.of(relay.node_id).calls_directly(node_id) {
                 through(inner, node_id, &relay).await;
             }
         }

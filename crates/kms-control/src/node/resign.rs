@@ -11,8 +11,7 @@ impl ControlNode {
     /// it loses its majority.
     #[must_use]
     pub fn leads_a_majority(&self) -> bool {
-        let silence_max = self.inner.config.election_max_ms.saturating_mul(2);
-        self.status().quorum_ack_ms.is_some_and(|silence| silence <= silence_max)
+        self.inner.leads_with_majority()
     }
 
     /// Stops standing for election. If this node leads, hands leadership to another member and waits for a new leader.

@@ -78,6 +78,7 @@ fn check(
     check_addressee(inner, request.to_node_id)?;
     let request = wire::append_from_pb(request).map_err(malformed)?;
     speaks_for_itself(inner, region, &request.vote)?;
+    inner.check_progress(&request.vote)?;
     inner.filled.note();
     inner.check_leader(&request.vote, &[request.prev_log_id, request.leader_commit], &request.entries)?;
     // Only an entry that a leader committed in its own term proves that it has everything committed before.

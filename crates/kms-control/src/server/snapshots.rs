@@ -27,6 +27,7 @@ impl Header {
         super::check_addressee(inner, header.to_node_id)?;
         let vote = wire::vote_from_pb(header.vote).map_err(malformed)?;
         super::speaks_for_itself(inner, region, &vote)?;
+        inner.check_progress(&vote)?;
         let manifest = header.manifest.ok_or_else(|| Status::invalid_argument("a snapshot has a manifest"))?;
         check_version(&manifest).map_err(|error| Status::failed_precondition(error.to_string()))?;
         let meta = wire::snapshot_meta(&manifest).map_err(malformed)?;

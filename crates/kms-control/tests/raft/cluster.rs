@@ -170,9 +170,8 @@ async fn a_node_without_a_link_to_the_leader_proposes_and_reads_while_a_third_re
         let state = cluster.node(follower).state();
         assert_eq!(registered(&state, follower), 2, "it sees its own change");
         cluster.node(follower).read_barrier(TIMEOUT).await.unwrap();
-        // The former leader follows the third one too.
-        assert_eq!(cluster.leader_among(&[0, 1, 2]).await, third);
-        cluster.register(leader, 3).await;
+        assert_eq!(cluster.leader_among(&[0, 1, 2]).await, leader, "a relay needs no election");
+        cluster.register(third, 3).await;
         cluster.same_state(&[0, 1, 2]).await;
         cluster.heal();
         cluster.register(follower, 4).await;
@@ -180,7 +179,7 @@ async fn a_node_without_a_link_to_the_leader_proposes_and_reads_while_a_third_re
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_keeps_its_place_while_no_other_node_reaches_more() {
+async fn a_leader_keeps_its_place_while_a_follower_is_dead() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     let (dead, third) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -194,7 +193,7 @@ async fn a_leader_keeps_its_place_while_no_other_node_reaches_more() {
         (connected(leader) == Some(1) && connected(third) == Some(1)).then_some(())
     })
     .await;
-    // More than the time after which a leader hands over.
+    // More than the time after which a leader is refused.
     let until = Instant::now() + ELECTION_MAX * 2;
     while Instant::now() < until {
         cluster.register(third, 1).await;
@@ -230,7 +229,7 @@ async fn a_leader_keeps_its_place_while_large_entries_fill_a_slow_link() {
     };
     eventually("a probe without an answer", unanswered).await;
     eventually("the slow member has all entries", || reached(&cluster).then_some(())).await;
-    assert_eq!(cluster.node(leader).status().term, term, "leadership was handed over");
+    assert_eq!(cluster.node(leader).status().term, term, "another leader was elected");
 }
 
 #[tokio::test(start_paused = true)]

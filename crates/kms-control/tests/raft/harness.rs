@@ -5,6 +5,7 @@ mod relay;
 mod socket;
 
 pub use crate::samples::{REGIONS, create_key, region, register};
+use hyper_util::rt::TokioIo;
 use kms_control::{
     Connecting, ControlConfig, ControlError, ControlNode, ControlObserver, ControlPorts, ControlRole, LocalReplicas,
     Member, MissingMaterial, OpenTunnel, PeerDialer, PeerRegion,
@@ -14,20 +15,21 @@ use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_service::{Clock, ControlLog, ReplicaAccess, ReplicaReport};
 use kms_store::{Keyspace, MemoryStore, Store as _};
 use kms_types::{AliasName, ClusterId, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
-pub use relay::Link;
-use relay::Relay;
+pub use relay::{Link, Sizes};
+use relay::{Relay, Route};
 use socket::Address;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Server};
+use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Status};
 
 /// Longest wait for anything in these tests.
@@ -40,8 +42,8 @@ pub struct Cluster {
     pub places: Vec<(RegionName, RegionRole)>,
     founders: usize,
     relays: BTreeMap<(usize, usize), Relay>,
-    /// Address of each relay, for the dialers of nodes that run when one is added.
-    addresses: Addresses,
+    /// For the dialers, also those of nodes that run when one is added.
+    routes: Routes,
     nodes: Vec<Option<Running>>,
     pub stores: Vec<Arc<MemoryStore>>,
     pub observers: Vec<Arc<Recorder>>,
@@ -56,7 +58,8 @@ pub struct Cluster {
     pub members_file: Option<std::path::PathBuf>,
 }
 
-type Addresses = Arc<Mutex<BTreeMap<(usize, usize), Address>>>;
+/// The route of each link, and the listener at its end.
+type Routes = Arc<Mutex<BTreeMap<(usize, usize), (Route, Option<Address>)>>>;
 
 struct Running {
     node: ControlNode,
@@ -123,7 +126,7 @@ impl Cluster {
             places: Vec::new(),
             founders,
             relays: BTreeMap::new(),
-            addresses: Arc::default(),
+            routes: Arc::default(),
             nodes: Vec::new(),
             stores: Vec::new(),
             observers: Vec::new(),
@@ -145,12 +148,12 @@ impl Cluster {
         for other in 0..index {
             for (from, to) in [(other, index), (index, other)] {
                 let relay = Relay::start();
-                self.addresses.lock().unwrap().insert((from, to), relay.address.clone());
+                self.routes.lock().unwrap().insert((from, to), (relay.route.clone(), None));
                 self.relays.insert((from, to), relay);
             }
             if let Some(running) = &mut self.nodes[other] {
                 let address = running.listen(index, region.clone());
-                self.relays[&(index, other)].set(Link::Open(address));
+                self.open(index, other, address);
             }
         }
         self.places.push((region, role));
@@ -158,6 +161,11 @@ impl Cluster {
         self.stores.push(Arc::new(MemoryStore::new()));
         self.observers.push(Arc::default());
         index
+    }
+
+    fn open(&self, from: usize, to: usize, listener: Address) {
+        self.routes.lock().unwrap().get_mut(&(from, to)).unwrap().1 = Some(listener.clone());
+        self.relays[&(from, to)].set(Link::Open(listener));
     }
 
     /// Returns the configuration of a node, which names the members at the time when the node was prepared.
@@ -187,12 +195,19 @@ impl Cluster {
         Member { node_id: index as u64 + 1, region, address: format!("node-{index}"), role }
     }
 
-    /// Delays every link by half a round trip in each direction, for connections made from now on.
+    /// Delays every link by half a round trip in each direction.
     pub fn slow_down(&self, round_trip: Duration) {
         self.relays.values().for_each(|relay| relay.delay(round_trip / 2));
     }
 
-    /// Limits what the others send to a node, for connections made from now on.
+    /// Delays the links between two nodes.
+    pub fn slow_down_between(&self, left: usize, right: usize, round_trip: Duration) {
+        for link in [(left, right), (right, left)] {
+            self.relays[&link].delay(round_trip / 2);
+        }
+    }
+
+    /// Limits what the others send to a node.
     pub fn limit(&self, to: usize, bytes_per_second: u32) {
         let towards = self.relays.iter().filter(|((_, other), _)| *other == to);
         towards.for_each(|(_, relay)| relay.limit(bytes_per_second));
@@ -215,7 +230,7 @@ impl Cluster {
         let ports = ControlPorts {
             store: Arc::clone(&self.stores[index]) as _,
             directory: self.directories.as_ref().map(|directories| directories[index].path().to_owned()),
-            dialer: Arc::new(Dialer { from: index, addresses: Arc::clone(&self.addresses) }),
+            dialer: Arc::new(Dialer { from: index, routes: Arc::clone(&self.routes) }),
             observer: Arc::clone(&self.observers[index]) as _,
             local: Arc::new(Replicas { region: self.places[index].0.clone(), asked: AtomicUsize::new(0) }),
             clock: Arc::new(FixedClock),
@@ -230,7 +245,7 @@ impl Cluster {
         let mut running = Running { node, inbound: BTreeMap::new(), servers: JoinSet::new() };
         for from in (0..self.places.len()).filter(|from| *from != index) {
             let address = running.listen(from, self.places[from].0.clone());
-            self.relays[&(from, index)].set(Link::Open(address));
+            self.open(from, index, address);
         }
         self.nodes[index] = Some(running);
     }
@@ -273,9 +288,20 @@ impl Cluster {
         self.relays[&(from, to)].set(Link::BlackHole);
     }
 
+    /// Closes and refuses the connections of one node to another.
+    pub fn refuse_calls(&self, from: usize, to: usize) {
+        self.relays[&(from, to)].set(Link::Down);
+    }
+
+    /// Limits the size of what passes on the connections of one node to another.
+    pub fn pass_only(&self, from: usize, to: usize, sizes: Sizes) {
+        self.relays[&(from, to)].pass_only(sizes);
+    }
+
     /// Opens every link between running nodes.
     pub fn heal(&self) {
         for (&(from, to), relay) in &self.relays {
+            relay.pass_only(Sizes::ANY);
             if let Some(running) = &self.nodes[to] {
                 relay.set(Link::Open(running.inbound[&from].clone()));
             }
@@ -364,23 +390,45 @@ pub fn registered(state: &ControlState, index: usize) -> u8 {
 #[derive(Debug)]
 struct Dialer {
     from: usize,
-    addresses: Addresses,
+    routes: Routes,
+}
+
+fn index_at(address: &str) -> usize {
+    address.strip_prefix("node-").unwrap().parse().unwrap()
 }
 
 impl PeerDialer for Dialer {
     fn channel(&self, _region: &RegionName, address: &str) -> Channel {
-        let to = address.strip_prefix("node-").unwrap().parse().unwrap();
-        self.addresses.lock().unwrap()[&(self.from, to)].channel()
+        self.routes.lock().unwrap()[&(self.from, index_at(address))].0.address.channel()
     }
 
-    /// Answers no call. These nodes know a caller by its link, and a tunnel needs certificates. The end-to-end tests
-    /// have them.
-    fn relayed_channel(&self, _region: &RegionName, _tunnel: OpenTunnel) -> Channel {
-        Channel::balance_list(std::iter::empty())
+    /// The first byte in a tunnel names the caller, in place of its certificate.
+    fn relayed_channel(&self, _region: &RegionName, tunnel: OpenTunnel) -> Channel {
+        let caller = u8::try_from(self.from).unwrap();
+        let connector = tower::service_fn(move |_| {
+            let opening = tunnel();
+            Box::pin(async move {
+                let mut stream = opening.await?;
+                stream.write_u8(caller).await?;
+                Ok::<_, std::io::Error>(TokioIo::new(stream))
+            })
+        });
+        Endpoint::from_static("http://tunnel").connect_with_connector_lazy(connector)
     }
 
-    fn connect(&self, _region: &RegionName, _address: &str) -> Connecting {
-        Box::pin(async { Err(std::io::ErrorKind::Unsupported.into()) })
+    fn connect(&self, _region: &RegionName, address: &str) -> Connecting {
+        let (near, mut far) = tokio::io::duplex(64 * 1024);
+        let routes = Arc::clone(&self.routes);
+        let from = self.from;
+        let to = index_at(address);
+        tokio::spawn(async move {
+            let caller = usize::from(far.read_u8().await.ok()?);
+            let route = routes.lock().unwrap()[&(from, to)].0.clone();
+            let listener = routes.lock().unwrap().get(&(caller, to))?.1.clone()?;
+            route.carry_to(far, listener).await;
+            Some(())
+        });
+        Box::pin(async { Ok(Box::new(near) as _) })
     }
 }
 

@@ -9,6 +9,7 @@
 
 mod cluster;
 mod harness;
+mod links;
 mod lost_majority;
 mod members;
 mod older_store;

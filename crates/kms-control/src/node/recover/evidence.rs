@@ -11,7 +11,7 @@ pub(super) struct Alive {
     pub(super) last: Option<LogId>,
     /// Whether it gives no vote, because its store is in doubt.
     pub(super) in_doubt: bool,
-    /// Numbers of the members that it is connected to in both directions.
+    /// Numbers of the members that answer its direct calls.
     pub(super) connected: Vec<u64>,
 }
 

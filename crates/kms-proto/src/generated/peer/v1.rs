@@ -99,6 +99,10 @@ pub struct AppendEntriesRequest {
     pub entries: ::prost::alloc::vec::Vec<Entry>,
     #[prost(message, optional, tag = "4")]
     pub leader_commit: ::core::option::Option<LogId>,
+    /// SHA-256 of the entry at `prev_log_id`, because a leader that has returned to a snapshot uses IDs twice. Empty if the
+    /// leader has purged that entry. Absent in heartbeats, in a request that continues the one before it, and before 1.0.
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub prev_entry_sha256: ::core::option::Option<::prost::bytes::Bytes>,
     /// The node that the request is for; absent in requests of earlier versions. A new node may have the address of the
     /// one that it replaced, and must not answer for it.
     #[prost(uint64, tag = "10")]
@@ -148,7 +152,7 @@ pub struct VoteRequest {
     #[prost(message, optional, tag = "11")]
     pub transfer_from: ::core::option::Option<Vote>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Vote>,
@@ -156,6 +160,9 @@ pub struct VoteResponse {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// SHA-256 of the entry at `last_log_id`. Absent if the voter has purged it, and before 1.0.
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub last_entry_sha256: ::core::option::Option<::prost::bytes::Bytes>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderRequest {
@@ -405,6 +412,9 @@ pub struct ProbeRequest {
     /// caller recognises its own cluster by them.
     #[prost(bytes = "bytes", repeated, tag = "9")]
     pub signing_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Filler that makes the request larger than a network packet. The answer returns it.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub padding: ::prost::bytes::Bytes,
 }
 /// A member of the cluster. `address` is that of its gRPC services, HOST:PORT.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -467,8 +477,8 @@ pub struct ProbeResponse {
     /// The node does not take part in elections yet: its disk is new, its store is in doubt, or it has just started.
     #[prost(bool, tag = "22")]
     pub joining: bool,
-    /// Node IDs of members that answer this node's probes and whose probes arrive there. A leader transfers its role to a
-    /// member with more of them. Not reported by the first released version.
+    /// Node IDs of the members that this node is connected to directly and in both directions, except for a stalled leader.
+    /// Not reported by the first released version.
     #[prost(uint64, repeated, tag = "11")]
     pub connected: ::prost::alloc::vec::Vec<u64>,
     /// The node's wall clock in milliseconds since the Unix epoch; absent in the first released version.
@@ -502,6 +512,31 @@ pub struct ProbeResponse {
     /// Drawn at the start of the node, which sends it with every call in the header `meridian-process`. Absent before 0.5.
     #[prost(fixed64, optional, tag = "60")]
     pub process_id: ::core::option::Option<u64>,
+    /// Absent before 1.0.
+    #[prost(message, optional, tag = "61")]
+    pub connectivity: ::core::option::Option<Connectivity>,
+    /// The padding of the request.
+    #[prost(bytes = "bytes", tag = "62")]
+    pub padding: ::prost::bytes::Bytes,
+}
+/// The members that a node can call, and what it concludes from that.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Connectivity {
+    /// Node IDs of the members that answer its direct calls.
+    #[prost(uint64, repeated, tag = "1")]
+    pub direct: ::prost::alloc::vec::Vec<u64>,
+    /// Node IDs of the members that answer its calls through a third member.
+    #[prost(uint64, repeated, tag = "2")]
+    pub relayed: ::prost::alloc::vec::Vec<u64>,
+    /// Node IDs of the members that must not lead, because this node has a majority in which no member is connected to them.
+    #[prost(uint64, repeated, tag = "3")]
+    pub refused: ::prost::alloc::vec::Vec<u64>,
+    /// It leads, and a majority has answered it lately.
+    #[prost(bool, tag = "4")]
+    pub leads_majority: bool,
+    /// It leads, and has been unable to commit for as long as a proposal may take.
+    #[prost(bool, tag = "5")]
+    pub stalled: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchStateRequest {
