@@ -19,6 +19,7 @@ use kms_types::Timestamp;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend};
 use prost::Message;
+use sha2::{Digest as _, Sha256};
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
@@ -117,6 +118,17 @@ impl LogStore {
         }
         let found = self.entries(id.index, id.index.saturating_add(1), MESSAGE_BYTES);
         found.is_ok_and(|entries| entries.first().is_some_and(|entry| entry.log_id == *id))
+    }
+
+    /// Returns the checksum of the entry with this ID; `None` if the log lacks it, has purged it or cannot read it.
+    pub(crate) fn sha256_of(&self, id: &LogId) -> Option<Vec<u8>> {
+        let entry = self.entries(id.index, id.index.saturating_add(1), MESSAGE_BYTES).ok()?.pop()?;
+        (entry.log_id == *id).then(|| Sha256::digest(wire::entry_to_pb(entry).encode_to_vec()).to_vec())
+    }
+
+    /// Returns whether this node knows that the entry at `index` is committed.
+    pub(crate) fn is_committed(&self, index: u64) -> bool {
+        log_id_row(&*self.store, COMMITTED).ok().flatten().is_some_and(|committed| committed.index >= index)
     }
 
     /// Reads the entries of `start..end` that are not purged, in order, until `bytes_max` is exceeded.

@@ -104,7 +104,20 @@ impl PeerNetwork {
         let mut client = self.link()?.client();
         let ballot = wire::vote_request_to_pb(&rpc, pre_vote, self.target);
         let answer = within(self.call_deadline, client.vote(ballot)).await;
-        wire::vote_response_from_pb(answer.map_err(|error| self.failed(RPCTypes::Vote, error))?).map_err(malformed)
+        let mut answer = answer.map_err(|error| self.failed(RPCTypes::Vote, error))?;
+        let sha256 = answer.last_entry_sha256.take();
+        let answer = wire::vote_response_from_pb(answer).map_err(malformed)?;
+
+        if let Some((last, sha256)) = answer.last_log_id.zip(sha256.as_deref())
+            && answer.vote_granted
+            && self.common.is_behind(self.target, &last, sha256)
+        {
+            return Err(Unreachable::from_string("the voter has another entry with the same ID").into());
+        }
+        if !pre_vote {
+            self.common.voted(self.target, &rpc.vote, &answer, sha256.as_deref());
+        }
+        Ok(answer)
     }
 }
 
@@ -145,7 +158,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             } else {
                 let (common, target) = (self.common.clone(), self.target);
                 let is_known = move |request: &_| common.covers(target, request);
-                let answers = append::stream_append(&link, input, self.call_deadline, is_known).await;
+                let encode = self.common.encoder(target);
+                let answers = append::stream_append(&link, input, self.call_deadline, is_known, encode).await;
                 answers.map_err(|error| self.failed(RPCTypes::AppendEntries, error))?.right_stream()
             };
             let this = &*self;
@@ -160,10 +174,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, _option: RPCOption) -> RpcResult<VoteResponse<TypeConfig>> {
-        let vote = rpc.vote;
-        let answer = self.ask_vote(rpc, false).await?;
-        self.common.voted(self.target, &vote, &answer);
-        Ok(answer)
+        self.ask_vote(rpc, false).await
     }
 
     async fn pre_vote(

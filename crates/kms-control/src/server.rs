@@ -145,7 +145,10 @@ impl Peer for PeerService {
         }
         let response =
             if pre_vote { self.inner.raft.pre_vote(ballot).await } else { self.inner.raft.vote(ballot).await };
-        Ok(Response::new(wire::vote_response_to_pb(&response.map_err(raft_failed)?)))
+        let response = response.map_err(raft_failed)?;
+
+        let last_entry_sha256 = response.last_log_id.and_then(|last| self.inner.log.sha256_of(&last)).map(Into::into);
+        Ok(Response::new(pb::VoteResponse { last_entry_sha256, ..wire::vote_response_to_pb(&response) }))
     }
 
     async fn transfer_leader(

@@ -93,15 +93,17 @@ pub(super) type Answer = Result<AppendResult<TypeConfig>, CallError>;
 ///
 /// # Errors
 /// [`CallError`] when the stream cannot be opened within `deadline`.
-pub(super) async fn stream_append<S, F>(
+pub(super) async fn stream_append<S, F, E>(
     link: &Link,
     input: S,
     deadline: Duration,
     is_known: F,
-) -> Result<impl Stream<Item = Answer> + Send + use<S, F>, CallError>
+    encode: E,
+) -> Result<impl Stream<Item = Answer> + Send + use<S, F, E>, CallError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     F: Fn(&AppendEntriesRequest<TypeConfig>) -> Option<LogId>,
+    E: FnMut(AppendEntriesRequest<TypeConfig>) -> pb::AppendEntriesRequest + Send + 'static,
 {
     let mut input = input.fuse();
     let known = |last: Option<LogId>| futures::stream::iter(last.map(|last| Ok(Ok(Some(last)))));
@@ -109,7 +111,7 @@ where
     if let Some(last) = is_known(&first) {
         return Ok(known(Some(last)).chain(answers_of(None, deadline)));
     }
-    let call = Call::open(link, futures::stream::iter([first]).chain(input).boxed(), deadline).await?;
+    let call = Call::open(link, futures::stream::iter([first]).chain(input).map(encode).boxed(), deadline).await?;
     Ok(known(None).chain(answers_of(Some(call), deadline)))
 }
 
@@ -128,7 +130,7 @@ impl Call {
     /// [`CallError`] when the stream cannot be opened within `deadline`.
     pub(super) async fn open(
         link: &Link,
-        requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
+        requests: BoxStream<'static, pb::AppendEntriesRequest>,
         deadline: Duration,
     ) -> Result<Self, CallError> {
         let unanswered = Arc::new(Unanswered {
@@ -136,12 +138,9 @@ impl Call {
             added: Notify::new(),
             backlog: Arc::clone(&link.backlog),
         });
-        let (sent, to_node_id) = (Arc::clone(&unanswered), link.member.node_id);
-        let requests = requests.map(move |request| {
-            let request = wire::append_to_pb(request, to_node_id);
-            sent.add(request.entries.iter().map(Message::encoded_len).sum(), deadline);
-            request
-        });
+        let sent = Arc::clone(&unanswered);
+        let requests =
+            requests.inspect(move |request| sent.add(request.entries.iter().map(Message::encoded_len).sum(), deadline));
         let mut client = link.client();
         let answers = within(deadline, client.append_entries(requests)).await?;
         Ok(Self { answers, unanswered, replaced: link.replaced.clone() })
@@ -184,6 +183,10 @@ mod tests {
     use crate::types::Vote;
     use futures::FutureExt as _;
 
+    fn encode(request: AppendEntriesRequest<TypeConfig>) -> pb::AppendEntriesRequest {
+        wire::append_to_pb(request, 2)
+    }
+
     #[tokio::test]
     async fn a_peer_that_is_down_is_not_called_before_there_is_a_request() {
         // This port is closed.
@@ -192,7 +195,7 @@ mod tests {
         let input = Box::pin(futures::stream::unfold(requests, |mut requests| async {
             requests.recv().await.map(|request| (request, requests))
         }));
-        let mut call = Box::pin(stream_append(&link, input, Duration::from_secs(10), |_| None));
+        let mut call = Box::pin(stream_append(&link, input, Duration::from_secs(10), |_| None, encode));
         for _ in 0..100 {
             assert!((&mut call).now_or_never().is_none(), "called without a request");
             tokio::task::yield_now().await;
@@ -224,7 +227,8 @@ mod tests {
         let link = Link::to("http://127.0.0.1:1");
         // Like openraft's requests, this stream panics when it is polled after its end.
         let input = Box::pin(futures::stream::unfold((), |()| async { None }));
-        let mut answers = Box::pin(stream_append(&link, input, Duration::from_secs(10), |_| None).await.unwrap());
+        let mut answers =
+            Box::pin(stream_append(&link, input, Duration::from_secs(10), |_| None, encode).await.unwrap());
         for _ in 0..2 {
             assert!(answers.next().await.is_none());
         }
@@ -237,7 +241,7 @@ mod tests {
         let request =
             AppendEntriesRequest { vote: Vote::new(1, 1), prev_log_id: None, entries: Vec::new(), leader_commit: None };
         let input = futures::stream::iter([request]);
-        let answers = stream_append(&link, input, Duration::from_secs(10), |_| Some(last)).await.unwrap();
+        let answers = stream_append(&link, input, Duration::from_secs(10), |_| Some(last), encode).await.unwrap();
         let answers: Vec<Answer> = answers.collect().await;
         assert!(matches!(answers.as_slice(), [Ok(Ok(Some(answer)))] if *answer == last), "{answers:?}");
     }

@@ -4,6 +4,7 @@
 use super::append::{Answer, Call};
 use crate::links::{CallError, Link};
 use crate::types::TypeConfig;
+use crate::wire;
 use futures::channel::mpsc;
 use futures::{FutureExt as _, StreamExt as _};
 use openraft::raft::AppendEntriesRequest;
@@ -34,7 +35,10 @@ impl Heartbeats {
             }
             None => {
                 let (requests, later) = mpsc::channel(1);
-                let call = Call::open(link, futures::stream::iter([heartbeat]).chain(later).boxed(), deadline).await?;
+                let to_node_id = link.member.node_id;
+                let all = futures::stream::iter([heartbeat]).chain(later);
+                let encoded = all.map(move |heartbeat| wire::append_to_pb(heartbeat, to_node_id));
+                let call = Call::open(link, encoded.boxed(), deadline).await?;
                 Open { requests, call }
             }
         };

@@ -8,6 +8,7 @@
 )]
 
 mod cluster;
+mod forks;
 mod harness;
 mod links;
 mod lost_majority;

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::types::{Vote, log_id};
-use crate::wire;
 use kms_proto::peer::v1 as pb;
 use std::convert::Infallible;
 use tokio::net::TcpListener;
