@@ -1,6 +1,7 @@
 //! Compares changes of the control log with the records that they require.
 
 use super::{ControlFacts, Discrepancy};
+use crate::APPLY_CONTROL_CHANGE;
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -38,9 +39,12 @@ impl Changes {
         event: &str,
         sequence: u64,
     ) -> Option<Discrepancy> {
-        if !self.part.contains(&index) {
+        // After a lost answer of the leader, versions up to 0.6 gave a request's record the index 0 for "unknown".
+        let is_unknown = index == 0 && event != APPLY_CONTROL_CHANGE;
+        if is_unknown || !self.part.contains(&index) {
             return None;
         }
+
         let (region, event) = (region.clone(), event.to_owned());
         match self.obligations.get_mut(&(region.clone(), index, event.clone())) {
             // A request may refer to the change that it made. It does so only if it received the index.

@@ -232,6 +232,19 @@ fn requests_may_refer_to_their_change_and_records_beyond_the_recorded_index_are_
 }
 
 #[test]
+fn the_index_0_of_a_request_refers_to_no_change_and_replaces_no_record() {
+    let mut cluster = Cluster::new();
+    let eu = region("eu-west-1");
+    cluster.facts.from = 0;
+    append(&cluster.nodes[1].open(), decrypt_in(&eu, 50, DAY_ONE, Some(0)));
+    assert_eq!(cluster.discrepancies(), []);
+
+    let event = "ApplyControlChange".to_owned();
+    cluster.facts.obligations.push(Obligation { region: eu.clone(), index: 7, event: event.clone() });
+    assert_eq!(cluster.discrepancies(), [Discrepancy::UnrecordedChange { region: eu, index: 7, event }]);
+}
+
+#[test]
 fn a_change_recorded_twice_is_a_discrepancy_only_within_the_checked_part() {
     let cluster = Cluster::new();
     let eu = region("eu-west-1");

@@ -148,7 +148,8 @@ impl Inner {
                     other @ (ControlLogError::Stopped | ControlLogError::EarlierVersions) => other,
                 })?;
                 // An earlier attempt may have an entry before this one in the log, and that entry took effect.
-                Ok(Committed { outcome, index: (attempts == 1).then_some(index) })
+                let is_index_known = attempts == 1 && index > 0;
+                Ok(Committed { outcome, index: is_index_known.then_some(index) })
             }
             Err(error) => self.outcome_after_deadline(proposal_id, error, attempts > 0),
         }
