@@ -8,6 +8,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+const MOUNTINFO: &str = "/proc/self/mountinfo";
+
 /// The mount points at or above archives that this process has seen. Mounts belong to the process, so one set serves all logs.
 static SEEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
@@ -19,35 +21,53 @@ struct Mount<'a> {
     /// The directory of the device that is mounted.
     root: PathBuf,
     point: PathBuf,
+    /// The options of the file system, separated by commas.
+    options: &'a str,
+}
+
+/// A mount that `/etc/fstab` or a mount unit declares.
+#[derive(Debug, PartialEq, Eq)]
+struct Declared {
+    source: PathBuf,
+    point: PathBuf,
+    options: String,
 }
 
 /// Remembers the present mounts of an archive, so that a removal notices their absence. Does not touch the folder, which may hang.
 pub fn remember_mounts(archive: &Path) {
     let Ok(folder) = std::path::absolute(archive) else { return };
-    let holding = present().into_iter().filter(|point| folder.starts_with(point));
+    let holding = mounted(&read(Path::new(MOUNTINFO))).into_iter().filter(|point| folder.starts_with(point));
     SEEN.lock().unwrap_or_else(PoisonError::into_inner).extend(holding);
 }
 
 /// Returns whether a folder is at or below a known mount point that has nothing mounted. Blocks while the folder hangs.
 pub(super) fn is_absent(folder: &Path) -> bool {
     let Ok(folder) = folder.canonicalize() else { return false };
-    let mut expected = SEEN.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    expected.extend(in_fstab(&read(Path::new("/etc/fstab"))));
-
+    let mut declared = in_fstab(&read(Path::new("/etc/fstab")));
     let units = fs::read_dir("/etc/systemd/system").into_iter().flatten().flatten().map(|entry| entry.path());
     for unit in units.filter(|unit| unit.extension().is_some_and(|extension| extension == "mount")) {
-        expected.extend(in_unit(&read(&unit)));
+        declared.extend(in_unit(&read(&unit)));
     }
 
-    let present = present();
+    let seen = SEEN.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    lacks_mount(&folder, &read(Path::new(MOUNTINFO)), &declared, seen)
+}
+
+/// Decides [`is_absent`] by the mounts of the process, those that are declared, and those that it has seen.
+fn lacks_mount(folder: &Path, mountinfo: &str, declared: &[Declared], mut expected: BTreeSet<PathBuf>) -> bool {
+    let mut present = mounted(mountinfo);
+    // A directory that is bound onto itself has the same files without the mount.
+    for declared in declared.iter().filter(|declared| declared.source != declared.point) {
+        expected.insert(declared.point.clone());
+        if mountinfo.lines().filter_map(Mount::parse).any(|mount| mount.is_subvolume_of(declared)) {
+            present.insert(declared.point.clone());
+        }
+    }
+
     // The innermost mount point decides. The root directory is always there, also in a chroot that lists no mount for it.
     let mut ancestors = folder.ancestors().filter(|point| point.parent().is_some());
     let innermost = ancestors.find(|point| present.contains(*point) || expected.contains(*point));
     innermost.is_some_and(|point| !present.contains(point))
-}
-
-fn present() -> BTreeSet<PathBuf> {
-    mounted(&read(Path::new("/proc/self/mountinfo")))
 }
 
 /// Returns an empty text for a file that this system does not have.
@@ -75,18 +95,42 @@ impl<'a> Mount<'a> {
             device: fields.next()?,
             root: unescaped(fields.next()?),
             point: unescaped(fields.next()?),
+            options: fields.next_back().unwrap_or_default(),
         })
+    }
+
+    /// Returns whether this is the btrfs subvolume that a declaration names. At its own path it looks bound onto itself.
+    fn is_subvolume_of(&self, declared: &Declared) -> bool {
+        let is_named = |option: &str| match option.split_once('=') {
+            Some(("subvol", path)) => Path::new("/").join(unescaped(path)) == self.root,
+            Some(("subvolid", _)) => self.options.split(',').any(|own| own == option),
+            _ => false,
+        };
+        self.point == declared.point && declared.options.split(',').any(is_named)
     }
 }
 
-fn in_fstab(fstab: &str) -> Vec<PathBuf> {
+fn in_fstab(fstab: &str) -> Vec<Declared> {
+    let declared = |entry: &str| {
+        let mut fields = entry.split_whitespace();
+        let source = unescaped(fields.next()?);
+        let point = unescaped(fields.next()?);
+        Some(Declared { source, point, options: fields.nth(1).unwrap_or_default().to_owned() })
+    };
     let entries = fstab.lines().filter(|line| !line.trim_start().starts_with('#'));
-    entries.filter_map(|entry| entry.split_whitespace().nth(1)).map(unescaped).collect()
+    entries.filter_map(declared).collect()
 }
 
-fn in_unit(unit: &str) -> Option<PathBuf> {
-    let (_, point) = unit.lines().filter_map(|line| line.split_once('=')).rfind(|(name, _)| name.trim() == "Where")?;
-    Some(point.trim().into())
+fn in_unit(unit: &str) -> Option<Declared> {
+    let setting = |wanted: &str| {
+        let mut settings = unit.lines().filter_map(|line| line.split_once('='));
+        settings.rfind(|(name, _)| name.trim() == wanted).map(|(_, value)| value.trim())
+    };
+    Some(Declared {
+        source: setting("What").unwrap_or_default().into(),
+        point: setting("Where")?.into(),
+        options: setting("Options").unwrap_or_default().to_owned(),
+    })
 }
 
 fn unescaped(path: &str) -> PathBuf {
@@ -111,7 +155,32 @@ mod tests {
     #[test]
     fn declarations_are_read_without_their_comments() {
         let fstab = " #server:/old /mnt/old nfs\r\n\r\nserver:/\t/mnt/my\\040share/  nfs4 nofail 0 0\r\n";
-        assert_eq!(in_fstab(fstab), [Path::new("/mnt/my share")]);
-        assert_eq!(in_unit("[Mount]\nWhere = /mnt/archive\n#Where=/mnt/old\n"), Some("/mnt/archive".into()));
+        let share = Declared { source: "server:/".into(), point: "/mnt/my share".into(), options: "nofail".into() };
+        let unit = "[Mount]\nWhat=server:/\nWhere = /mnt/my share\n#Where=/mnt/old\nOptions=nofail\n";
+        assert_eq!(in_unit(unit).as_ref(), Some(&share));
+        assert_eq!(in_fstab(fstab), [share]);
+    }
+
+    #[test]
+    fn a_declared_bind_onto_itself_or_subvolume_at_its_own_path_is_present() {
+        let mountinfo = "1 0 0:30 /@ / rw - btrfs /dev/sda1 rw,subvolid=256,subvol=/@\n\
+                         2 1 0:30 /@/srv/plain /srv/plain rw - btrfs /dev/sda1 rw,subvolid=256,subvol=/@\n\
+                         3 1 0:30 /@/srv/own /srv/own rw - btrfs /dev/sda1 rw,subvolid=260,subvol=/@/srv/own\n";
+        for (folder, fstab, is_absent) in [
+            ("/srv/plain/audit", "/srv/plain/ /srv/plain none bind 0 0", false),
+            ("/srv/own", "/dev/sda1 /srv/own btrfs noatime,subvol=@/srv/own 0 0", false),
+            ("/srv/own", "/dev/sda1 /srv/own btrfs subvolid=260 0 0", false),
+            // systemd has bound the empty mount point onto itself.
+            ("/srv/plain", "/dev/sda1 /srv/plain btrfs subvol=@archive 0 0", true),
+            ("/srv/plain", "/dev/sda1 /srv/plain btrfs subvolid=261 0 0", true),
+            ("/srv/plain", "/mnt/share /srv/plain none bind 0 0", true),
+            ("/srv/plain", "server:/ /srv nfs4 nofail\n/srv/plain /srv/plain none bind", true),
+        ] {
+            assert_eq!(
+                lacks_mount(Path::new(folder), mountinfo, &in_fstab(fstab), BTreeSet::new()),
+                is_absent,
+                "{fstab}"
+            );
+        }
     }
 }
