@@ -55,6 +55,16 @@ async fn a_copy_of_an_archive_is_read_alone_with_the_records_from_before_a_lost_
     let copy = format!("{archive}-fetched");
     std::fs::rename(&archive, &copy).unwrap();
     let with_cluster = cluster.cli(&["audit", "verify", "--archive", &copy]).await.done().stdout;
+    assert_eq!(with_cluster.lines().filter(|line| line.ends_with(" whole")).count(), 2, "{with_cluster}");
+    let unread = cluster.cli(&["audit", "verify"]).await.done().stdout;
+    assert!(!unread.contains("whole") && unread.contains("records not read"), "{unread}");
+
+    let before_loss = pieces(&copy, AP)[0].parent().unwrap().to_owned();
+    let moved = cluster.directory().join("moved");
+    std::fs::rename(&before_loss, &moved).unwrap();
+    let lacking = cluster.cli(&["audit", "verify", "--archive", &copy]).await;
+    assert!(lacking.code == 1 && lacking.stdout.contains("may have records of a lost log"), "{lacking:?}");
+    std::fs::rename(&moved, &before_loss).unwrap();
     REGIONS.iter().for_each(|region| cluster.kill(region));
 
     let alone = cli::run(&["audit", "verify", "--archive", &copy]).done().stdout;

@@ -5,6 +5,7 @@
 //! REGION/0001-9f3a5c7e1b2d4f60/                one unbroken chain
 //!     audit-REGION-*                           its pieces, their summaries, and the signed notes
 //!     witnesses.jsonl                          the public keys
+//! REGION.folders/0001-9f3a5c7e1b2d4f60         in a Region's archive: an empty file for each folder with records
 //! ```
 //!
 //! The number orders the folders for people. The random part keeps a new disk or an older copy from using a name again.
@@ -52,6 +53,22 @@ pub(crate) fn create_chain_folder(
     };
     let folder = of_region.create_folder(&name)?;
     Ok((name, folder))
+}
+
+/// Lists a folder in its archive. After a lost disk no note names the folder, and nothing else would show its deletion.
+pub(super) fn list_folder(root: &dyn Tree, region: &RegionName, name: &str) -> io::Result<()> {
+    let list = root.create_folder(&list_name(region))?;
+    list.open_or_create(name)?.sync()?;
+    list.sync_names()
+}
+
+/// Returns the names of the folders that an archive lists for a Region. Versions up to 0.6 listed none.
+pub(crate) fn listed_folders(root: &dyn Tree, region: &RegionName) -> io::Result<Vec<(u32, String)>> {
+    chain_folders(&*root.folder(&list_name(region)))
+}
+
+fn list_name(region: &RegionName) -> String {
+    format!("{region}.folders")
 }
 
 /// Names the cluster in an archive, unless the archive has that file. Several Regions may do this at the same time.

@@ -208,6 +208,9 @@ impl Remover {
         }
 
         let note = if days.is_empty() { None } else { Some(self.sign_note(job, target.as_ref(), &notes, days)?) };
+        if let (Destination::Archive(archive), Some(target)) = (job.destination, &target) {
+            archive.list(job.files, target).map_err(ArchiveError::failed("list the folder in the archive"))?;
+        }
         job.finish(note.as_ref(), &removable)?;
         self.last_note = note.as_ref().map(|note| note.moved.signed.clone());
         Ok(note.map(|note| note.moved))

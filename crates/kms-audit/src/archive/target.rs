@@ -4,7 +4,7 @@
 //! snapshot, and a bucket may have later files of the earlier folders. So each start begins another folder.
 
 use super::copying::{Presence, presence};
-use super::{ArchiveError, ArchivedDay, PLACE_BYTES_MAX, SignedArchiveNote, read_notes};
+use super::{ArchiveError, ArchivedDay, Keeper, PLACE_BYTES_MAX, SignedArchiveNote, read_notes};
 use super::{layout, mounts};
 use crate::log_files::{head_file, unless_missing};
 use crate::{CheckpointCopy, LogFiles, Tree, Uuid};
@@ -121,6 +121,16 @@ impl ArchivePlace<'_> {
             return Ok(());
         }
         Err(ArchiveError::Emptied(Path::new(self.place).join(region.as_str()).display().to_string()))
+    }
+
+    /// Lists a folder that has received a Region's own records.
+    pub(super) fn list(self, files: &LogFiles, target: &Target) -> io::Result<()> {
+        if target.takes == Takes::All || files.keeper() != Keeper::Region {
+            return Ok(());
+        }
+        let region = files.log().region();
+        layout::folder_in_place(&target.place, region)
+            .map_or(Ok(()), |name| layout::list_folder(&**self.to, region, name))
     }
 
     /// Returns the folder for a piece, with the public keys in it. `own` names the folder that this process has created.

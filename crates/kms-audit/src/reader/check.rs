@@ -52,6 +52,8 @@ pub struct Check {
     pub keys: Vec<FolderKey>,
     /// The history of each log that has a copy or is compared with an archive.
     pub histories: Vec<Arc<History>>,
+    /// Whether only some days or files of the logs were asked for.
+    pub is_partial: bool,
     demands_all: bool,
     /// Findings about files other than pieces.
     flaws: Vec<(LogName, Flaw)>,
@@ -106,6 +108,9 @@ impl Check {
         check.demands_all = demands_all;
         check.flaws.extend(catalogue.faults().map(|(log, fault)| (log.clone(), Flaw::File(fault))));
         check.compare_folders(catalogue, has_cluster);
+        if demands_all {
+            check.find_folders_of_lost_logs(catalogue)?;
+        }
 
         for log in catalogue.names() {
             let folders: Vec<&Folder> = catalogue.copies.iter().filter(|copy| *copy.files.log() == log).collect();
@@ -116,14 +121,6 @@ impl Check {
             let own = catalogue.logs.iter().find(|own| *own.files.log() == log);
             let (copies, emptied) =
                 Copies { history: &history, folders: &folders, own, known: &check.known, days }.check()?;
-
-            // The notes of a lost log are gone, so only the numbers show that one of its folders was deleted.
-            if demands_all && history.gaps(&days.filter()).iter().any(|gap| gap.cause == GapCause::Lost) {
-                let flaw = |folder| Flaw::File(format!("{folder} is missing, and may have records of a lost log"));
-                check
-                    .flaws
-                    .extend(catalogue.missing_folders(&log).into_iter().map(|folder| (log.clone(), flaw(folder))));
-            }
 
             check.copies.extend(copies);
             check.emptied.extend(emptied);
@@ -169,7 +166,7 @@ impl Check {
 
         let logs = vec![Excerpt { start, breaks, ..whole(files, notes, &known) }];
         let flaws = folder.faults.iter().map(|fault| (log.clone(), Flaw::File(fault.clone()))).collect();
-        Ok(Self { logs, ended_by, flaws, ..Self::new(known, Days::default()) })
+        Ok(Self { logs, ended_by, flaws, is_partial: !(has_start && has_end), ..Self::new(known, Days::default()) })
     }
 
     const fn new(known: CheckpointCopy, days: Days) -> Self {
@@ -182,9 +179,25 @@ impl Check {
             emptied: Vec::new(),
             keys: Vec::new(),
             histories: Vec::new(),
+            is_partial: days.is_range(),
             demands_all: false,
             flaws: Vec::new(),
         }
+    }
+
+    /// Reports the deleted folders of logs that were lost within the days or later. Their notes were lost with them.
+    fn find_folders_of_lost_logs(&mut self, catalogue: &Catalogue) -> io::Result<()> {
+        let from = self.days.from;
+        let breaks = self.known.breaks.iter().filter(|declared| from <= Some(Day::of(declared.time)));
+        let logs: BTreeSet<&LogName> = breaks.map(|declared| &declared.log).collect();
+
+        for log in logs {
+            for folder in catalogue.missing_folders(log, from)? {
+                let text = format!("{folder} is missing, and may have records of a lost log");
+                self.flaws.push((log.clone(), Flaw::File(text)));
+            }
+        }
+        Ok(())
     }
 
     /// Checks the keys and notes of every folder, also of one whose pieces a later folder accounts for.

@@ -1,7 +1,7 @@
 //! Finds the folders of data directories, mirrors and archives, and joins those that have parts of one chain.
 
 use super::{Extent, History, Source};
-use crate::archive::layout::{CLUSTER_FILE, folder_in_place, is_former_folder, number_of};
+use crate::archive::layout::{CLUSTER_FILE, folder_in_place, is_former_folder, listed_folders, number_of};
 use crate::archive::{Keeper, read_notes};
 use crate::log_files::{ArchiveFolder, Archives, names, unless_missing};
 use crate::writer::head_note::HeadFile;
@@ -45,6 +45,8 @@ pub struct Catalogue {
     pub copies: Vec<Folder>,
     /// Every folder of the mirrors and archives, as it was found.
     pub(super) found: Vec<Folder>,
+    /// The directories of the archives.
+    roots: Vec<Arc<dyn Tree>>,
 }
 
 impl Folder {
@@ -218,7 +220,8 @@ impl Catalogue {
         let (written, archived): (Vec<&Folder>, Vec<&Folder>) = found.iter().partition(|folder| folder.is_written);
         let as_archive =
             |folder: &&Folder| Arc::new(ArchiveFolder { path: folder.path.clone(), files: folder.files.clone() });
-        let archives = Archives { folders: archived.iter().map(as_archive).collect(), roots, follows_notes: false };
+        let archives =
+            Archives { folders: archived.iter().map(as_archive).collect(), roots: roots.clone(), follows_notes: false };
 
         let logs: Vec<Folder> = logs.into_iter().map(|log| log.joined(&archives)).collect();
         let mut copies: Vec<Folder> = written.into_iter().map(|copy| copy.clone().joined(&archives)).collect();
@@ -248,7 +251,7 @@ impl Catalogue {
 
         copies.extend(of_archives.into_iter().rev());
         copies.sort_by(|one, other| one.files.log().cmp(other.files.log()));
-        Self { logs, copies, found }
+        Self { logs, copies, found, roots }
     }
 
     /// Returns the names of the logs that have files here.
@@ -257,28 +260,45 @@ impl Catalogue {
         self.logs.iter().chain(&self.copies).map(|folder| folder.files.log().clone()).collect()
     }
 
-    /// Returns the first folder that each archive skips in the numbers of a log's folders, unless a note names it.
-    pub(super) fn missing_folders(&self, log: &LogName) -> Vec<String> {
+    /// Returns the folders of a log that the archives lack and that no note names: those that an archive lists, and the first
+    /// one that it skips in its numbers. Leaves out those whose records are all before the day `from`.
+    pub(super) fn missing_folders(&self, log: &LogName, from: Option<Day>) -> io::Result<BTreeSet<String>> {
+        let region = log.region();
         let of_log = |folder: &&Folder| folder.files.log() == log;
         let notes = self.logs.iter().chain(&self.found).filter(of_log).flat_map(|folder| &folder.notes);
-        let noted: BTreeSet<u32> =
-            notes.filter_map(|signed| number_of(folder_in_place(&signed.note.place, log.region())?)).collect();
+        let noted: BTreeSet<&str> = notes.filter_map(|signed| folder_in_place(&signed.note.place, region)).collect();
 
+        let mut present = BTreeSet::new();
         let mut by_parent: BTreeMap<&Path, BTreeSet<u32>> = BTreeMap::new();
+        // A folder with a lower number than this has only records before `from`.
+        let mut first_number = 1;
         for folder in self.found.iter().filter(of_log).filter(|folder| folder.is_archive()) {
-            let number = folder.path.file_name().and_then(|name| number_of(name.to_str()?));
-            if let Some((parent, number)) = folder.path.parent().zip(number) {
-                by_parent.entry(parent).or_default().insert(number);
+            let Some(name) = folder.path.file_name().and_then(|name| name.to_str()) else { continue };
+            let Some((parent, number)) = folder.path.parent().zip(number_of(name)) else { continue };
+            present.insert(name);
+            by_parent.entry(parent).or_default().insert(number);
+            if folder.files.pieces().first().is_some_and(|piece| Some(piece.day) < from) {
+                first_number = first_number.max(number);
             }
         }
 
-        let mut missing = Vec::new();
+        let mut missing = BTreeSet::new();
+        let mut explained: BTreeSet<u32> = noted.iter().filter_map(|name| number_of(name)).collect();
+        for root in &self.roots {
+            for (number, name) in listed_folders(&**root, region)? {
+                if number >= first_number && !present.contains(name.as_str()) && !noted.contains(name.as_str()) {
+                    missing.insert(format!("the folder {region}/{name}"));
+                    explained.insert(number);
+                }
+            }
+        }
+
         for (parent, numbers) in by_parent {
             let last = numbers.last().copied().unwrap_or_default();
-            let first_missing = (1..last).find(|number| !numbers.contains(number) && !noted.contains(number));
-            missing.extend(first_missing.map(|number| format!("{}/{number:04}*", parent.display())));
+            let skipped = (first_number..last).find(|number| !numbers.contains(number) && !explained.contains(number));
+            missing.extend(skipped.map(|number| format!("{}/{number:04}*", parent.display())));
         }
-        missing
+        Ok(missing)
     }
 
     /// Returns a sentence for each damaged file that is no piece.

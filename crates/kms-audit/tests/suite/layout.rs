@@ -191,6 +191,53 @@ fn after_a_snapshot_a_damaged_piece_is_named_and_hides_no_record_of_another_one(
 }
 
 #[test]
+fn the_last_folder_of_a_lost_log_is_missed_although_no_note_names_it() {
+    let lost = signing_node();
+    let archive = MemoryVolume::new();
+    work(&lost, 0..3, &archive);
+    work(&lost, 3..6, &archive);
+    let node = lost.on(MemoryVolume::new());
+    let head = open(&node).status().head;
+
+    let mut of_cluster = known();
+    let reason = BreakReason::NewDirectory;
+    of_cluster.breaks.push(DeclaredBreak {
+        log: log(),
+        index: 9,
+        time: day(1).start(),
+        reason,
+        lost: head,
+        present: head,
+    });
+    let missing = |archive: &MemoryVolume, from| {
+        let catalogue = catalogue(Some(&node), &[tree(archive)]);
+        let days = Days { from, to: None };
+        let mut check = Check::of(&catalogue, log().cluster().clone(), Some(of_cluster.clone()), days, true).unwrap();
+        let mut reports = check.verify_logs().unwrap();
+        check.complete(&mut reports);
+        let findings = reports.iter().flat_map(|report| &report.findings);
+        findings.filter(|finding| finding.to_string().contains("may have records of a lost log")).count()
+    };
+    let without = |part: &str| {
+        let copy = archive.after_kill();
+        paths(&archive).iter().filter(|path| path.contains(part)).for_each(|path| copy.remove(path).unwrap());
+        copy
+    };
+    assert_eq!(missing(&archive, None), 0);
+    assert_eq!(missing(&without("/0002-"), None), 1);
+    assert_eq!(missing(&without("/000"), None), 2);
+    assert_eq!(missing(&without("/000"), Some(day(2))), 0);
+
+    // An archive of version 0.6 lists no folders, but a later folder's number shows the gap.
+    work(&node, 6..9, &archive);
+    let unlisted = without("/0002-");
+    for name in unlisted.folder("eu-west-1.folders").names().unwrap() {
+        unlisted.remove(&format!("eu-west-1.folders/{name}")).unwrap();
+    }
+    assert_eq!(missing(&unlisted, None), 1);
+}
+
+#[test]
 fn a_damaged_note_stays_a_finding_and_does_not_stop_the_archiving() {
     let (node, archive) = (signing_node(), MemoryVolume::new());
     let mut lines = work(&node, 0..5, &archive);

@@ -112,7 +112,7 @@ pub(super) fn all_as_json(check: &Check, reports: &[Report]) -> Vec<Value> {
 /// Prints the results for the logs and their copies.
 pub(super) fn print(check: &Check, reports: &[Report]) {
     if !reports.is_empty() {
-        output::line(table(reports));
+        output::line(table(reports, check.is_partial));
     }
     findings(check, reports);
     for folder in &check.emptied {
@@ -125,7 +125,7 @@ pub(super) fn print(check: &Check, reports: &[Report]) {
 }
 
 /// Formats a table with one line for each log.
-fn table(reports: &[Report]) -> String {
+fn table(reports: &[Report], is_partial: bool) -> String {
     let rows = reports.iter().map(|report| {
         vec![
             report.log.region().to_string(),
@@ -133,22 +133,34 @@ fn table(reports: &[Report]) -> String {
             report.last.map_or_else(|| "-".to_owned(), |head| head.sequence.to_string()),
             report.checkpoints.to_string(),
             report.countersigned_to.map_or_else(|| "-".to_owned(), |sequence| sequence.to_string()),
-            result(report),
+            result(report, is_partial),
         ]
     });
     let fit = Fit { optional: &["LAST", "CHECKPOINTS"], ..Fit::default() };
     fit.table(&["REGION", "RECORDS", "LAST", "CHECKPOINTS", "COUNTERSIGNED TO", "RESULT"], rows)
 }
 
-fn result(report: &Report) -> String {
-    if report.is_clean() && report.ended_by.is_some() {
+/// Sums a report up. A log is whole only if every record that its Region has ever written was read.
+fn result(report: &Report, is_partial: bool) -> String {
+    if !report.is_clean() {
+        return format!("{} findings", report.findings_total);
+    }
+    if report.ended_by.is_some() {
         return "former log, no findings".to_owned();
     }
-    match (report.is_clean(), report.losses.len()) {
-        (true, 0) => "whole".to_owned(),
-        (true, 1) => "whole since a declared break".to_owned(),
-        (true, breaks) => format!("whole since the last of {breaks} declared breaks"),
-        (false, _) => format!("{} findings", report.findings_total),
+
+    let clean = match report.losses.len() {
+        0 => "no findings".to_owned(),
+        1 => "no findings since a declared break".to_owned(),
+        breaks => format!("no findings since the last of {breaks} declared breaks"),
+    };
+    let unread: u64 = report.archived.iter().map(|unread| unread.records.1.saturating_sub(unread.records.0) + 1).sum();
+    if unread > 0 {
+        format!("{clean}; {unread} records not read")
+    } else if is_partial || !report.losses.is_empty() {
+        clean
+    } else {
+        "whole".to_owned()
     }
 }
 
