@@ -71,7 +71,7 @@ pub use gap::Gap;
 pub use history::{AttributeKey, HistoryPage, HistoryQuery, LookupAttribute, PastEvent, look_up};
 pub use identity::{Identity, RoleIdentity, UserIdentity};
 pub use key_requests::{KeyRequest, ReadTo, key_requests};
-pub use log_files::{DamagedDays, LogFiles, Piece, Run, is_verified_file};
+pub use log_files::{DamagedDays, LogFiles, Piece, Run, is_verified_file, reserve_file};
 pub use member::Member;
 pub use mirror::{
     LogCopy, Mirror, MirrorDirectory, MirrorError, MirrorRetention, MirrorUpkeep, MirroredLog, PlainLimits, pack_lines,

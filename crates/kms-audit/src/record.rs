@@ -4,7 +4,7 @@
 //! never see them. Every value has a maximum length: long texts are truncated and end in `…`, parameters or elements
 //! that are too long in total are replaced by their length and SHA-256, and `meridian.cutValues` counts both.
 
-use crate::calendar::Day;
+use crate::calendar::{Day, event_time};
 use crate::json::JsonLine;
 use crate::{Decision, Elements, EventSource, Identity, Uuid};
 use kms_types::{AccountId, RegionName, Timestamp};
@@ -32,6 +32,8 @@ const MERIDIAN_VERSION: u64 = 1;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record {
     time: Timestamp,
+    event_id: Uuid,
+    read_only: bool,
     /// The line up to the end of the last member before `meridian.chain`.
     body: Vec<u8>,
 }
@@ -43,14 +45,55 @@ impl Record {
         self.time
     }
 
+    /// Returns its `eventID`.
+    #[must_use]
+    pub const fn event_id(&self) -> Uuid {
+        self.event_id
+    }
+
+    /// Returns whether its operation changes nothing.
+    #[must_use]
+    pub const fn is_read_only(&self) -> bool {
+        self.read_only
+    }
+
     /// Returns the UTC day of the event.
     pub(crate) fn day(&self) -> Day {
         Day::of(self.time)
     }
 
     /// Returns the line without its chain members.
-    pub(crate) fn body(&self) -> &[u8] {
+    #[must_use]
+    pub fn body(&self) -> &[u8] {
         &self.body
+    }
+
+    /// Returns the record of a change from a stored [`Self::body`]; `None` if the bytes are not the record with this ID.
+    ///
+    /// The record gets the time `now`, because searches expect a log in the order of time. Its former time becomes
+    /// `meridian.requestTimeMillis`.
+    #[must_use]
+    pub fn late(event_id: Uuid, body: &[u8], now: Timestamp) -> Option<Self> {
+        const EVENT_TIME: &str = r#","eventTime":""#;
+        const TIME_MILLIS: &str = r#","meridian":{"version":1,"timeMillis":"#;
+
+        let text = str::from_utf8(body).ok().filter(|text| !text.contains('\n'))?;
+        let members: serde_json::Value = serde_json::from_str(&format!("{text}}}}}")).ok()?;
+        if members.get("eventID")?.as_str()? != event_id.to_string() {
+            return None;
+        }
+
+        // The first member precedes every name that a caller chooses, and the second one follows them.
+        let (identity, rest) = text.split_once(EVENT_TIME)?;
+        let (_former_time, rest) = rest.split_once('"')?;
+        let (request, former_millis_and_rest) = rest.rsplit_once(TIME_MILLIS)?;
+
+        let time = event_time(now);
+        let millis = now.millis();
+        let body = format!(
+            r#"{identity}{EVENT_TIME}{time}"{request}{TIME_MILLIS}{millis},"requestTimeMillis":{former_millis_and_rest}"#
+        );
+        Some(Self { time: now, event_id, read_only: false, body: body.into_bytes() })
     }
 }
 
@@ -124,7 +167,7 @@ impl Envelope<'_> {
         self.write_request(&mut line);
         self.write_context(&mut line, details);
         self.write_ours(&mut line, ours);
-        Record { time: self.time, body: line.into_bytes() }
+        Record { time: self.time, event_id: self.event_id, read_only: self.read_only, body: line.into_bytes() }
     }
 
     fn write_event(&self, line: &mut JsonLine, region: &RegionName) {

@@ -54,6 +54,7 @@ impl IamOperation {
         let IamTarget::Entity(name) = target else { return Err(kms_service::IdentityError::Internal.into()) };
         let change = parameters.change(write, name.kind)?;
         record.parameters = change.shown(&name);
+        caller.details().draft_parameters(&record.parameters);
         let changed = service.change_iam(call, reauthenticate, &name, change).await?;
         Ok(service.read_account(caller.account(), |directory| {
             let Changed { entity, access_key } = &changed;

@@ -113,6 +113,7 @@ fn answer<'a, O: WireOperation>(
             wipe(body);
         }
         let request = decoded?;
+        caller.details().draft_parameters(noted);
         service.check_rate(&caller, O::rate_class(&request).unwrap_or(RateClass::of(operation)))?;
         let response = O::call(service, Authenticated { caller, request }).await?;
         Ok(O::encode(&response))

@@ -78,6 +78,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use storage::regional_writer::{ChangeRecord, RegionalWriter};
+use storage::start_reserve::StartReserve;
 use storage::unstamped_store;
 use system::{SystemClock, SystemEntropy};
 use tokio::net::TcpListener;
@@ -279,6 +280,7 @@ async fn build(
         ConfiguredFiles::read_for_start(config)?;
     let tls = Arc::new(tls);
 
+    let start_reserve = Arc::new(StartReserve::make_room(config));
     let OpenedStore { trouble: store_trouble, store, clock: system_clock } = open_store(config)?;
     let clock = Arc::clone(&system_clock) as Arc<dyn kms_service::Clock>;
     let region_keys = region_keys::open(config, store.as_ref(), entropy.as_ref())?;
@@ -316,13 +318,15 @@ async fn build(
     let local = local_replicas::LocalReplicas::new(config, &published, &missing, &keyring, &clock, &reporter);
     let fence = Arc::clone(&local.fence);
     OwnLog::mark_new(store.as_ref())?;
-    let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));
+    let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses), Arc::clone(&start_reserve));
     if let Some(watch) = watch {
         watch.take_over().await?;
     }
     let control =
         start_control(config, &store, dialer.clone(), Arc::new(local), Arc::new(observer), &clock, purpose).await?;
     pending.add(reconciler::all_multi_region_keys(&published));
+    // Before the audit log can take the space.
+    start_reserve.refill();
     // Before anything is served: a request that cannot be recorded is refused.
     let (own_log, audit) = open_audit(config, &store, &control, &signer, &clock)?;
     let traces = start_traces(config)?;
@@ -368,6 +372,7 @@ async fn build(
         tls,
         caught_up: Arc::default(),
         store_trouble,
+        start_reserve,
     };
     let for_tasks = background::TaskParts { store, regional, entropy, clock: system_clock, own_log };
     Ok(Parts { for_tasks, role, handles, api, counted })
@@ -408,7 +413,7 @@ fn open_audit(
     clock: &Arc<dyn kms_service::Clock>,
 ) -> anyhow::Result<(OwnLog, Arc<RegionAudit>)> {
     let mut own_log = OwnLog::open(store, &control.state(), &config.region)?;
-    let audit = RegionAudit::open(config, signer, clock, own_log.known(&control.state(), &config.region))?;
+    let audit = RegionAudit::open(config, store, signer, clock, own_log.known(&control.state(), &config.region))?;
     if audit.lacks_known_records() {
         own_log.accept_loss()?;
     }

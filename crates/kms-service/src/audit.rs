@@ -20,6 +20,11 @@ pub trait AuditSink: Send + Sync + fmt::Debug {
     /// Passes a record to the log and waits, with a deadline, until it is on stable storage. The call itself passes the
     /// record. Dropping the future only ends the wait.
     fn record(&self, record: Record, priority: Priority) -> PortFuture<'_, Result<(), AuditError>>;
+
+    /// Keeps the draft of a record on stable storage outside the log, and waits for that with a deadline. A later draft
+    /// with the same event ID replaces it. The log gets the draft unless it accepts a record with that ID, also after a
+    /// crash.
+    fn keep_draft(&self, draft: Record) -> PortFuture<'_, Result<(), AuditError>>;
 }
 
 /// Converts the ID of a request for records.
@@ -61,11 +66,13 @@ impl Identity {
 
 impl Collected {
     /// Returns `additionalEventData` as CloudTrail shows it: the key materials that were used, the retired grant, and
-    /// the recipient's measurements from a verified attestation document. Meridian adds the Region of a failover.
+    /// the recipient's measurements from a verified attestation document. Meridian adds the Region of a failover, and the
+    /// grant or material of a change whose outcome is unknown.
     #[must_use]
     pub fn additional(&self) -> Elements<'static> {
+        let subject = self.undecided.as_ref().map(|subject| subject.ids.clone()).unwrap_or_default();
         let materials = self.materials.iter();
-        let shown = materials.fold(Elements::new(), |shown, (member, id)| shown.text(*member, id.to_string()));
+        let shown = materials.fold(subject, |shown, (member, id)| shown.text(*member, id.to_string()));
         let shown = match &self.retired_grant {
             Some(grant) => shown.text(Member::GRANT_ID, grant.to_string()),
             None => shown,

@@ -1,12 +1,19 @@
 //! The audit record of one call, filled in from its arrival to its answer. The AWS protocols and gRPC both use it.
 
 use crate::audit::{AuditDecision, audit_uuid};
+use crate::draft::Draft;
 use crate::overload::{Refusal, Verdict};
 use crate::{AuditDetails, AuditSink, Caller, CallerName, Clock, Collected, Identity, Origin, Refusals, RequestId};
 use kms_audit::{ApiCall, AuditError, Elements, Operation, Outcome, Priority, Record, RequestOrigin, Resource, Tls};
 use kms_types::{OperatorName, RegionName, SerialNumber};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The outcome in a draft. The log gets a draft only in place of the call's own record.
+const INTERRUPTED: Outcome<'static> = Outcome::Failure {
+    code: "Interrupted",
+    message: "The node ended or the audit log failed before the request was recorded; it may have taken effect.",
+};
 
 /// Records the calls of one Region in its audit log.
 #[derive(Debug)]
@@ -102,8 +109,52 @@ impl CallRecord {
     #[must_use]
     pub fn authenticated(&mut self, identity: Arc<Identity>) -> Caller {
         self.identity = Some(Arc::clone(&identity));
+        self.begin_draft();
+
         let (origin, details) = (self.origin.clone(), Arc::clone(&self.details));
         Caller { identity, request_id: self.request_id, origin, details }
+    }
+
+    /// Keeps a draft of this record on stable storage if the call can change something. An operator's call does this before
+    /// its work. For a principal's, the service does it after the authorisation.
+    ///
+    /// # Errors
+    /// [`AuditError`] when the draft is not durable. The call must change nothing then.
+    pub async fn keep_draft(&self) -> Result<(), AuditError> {
+        self.begin_draft();
+        self.details.keep_draft(None).await
+    }
+
+    /// Gives the details what a draft needs of this record.
+    fn begin_draft(&self) {
+        if self.operation.read_only {
+            return;
+        }
+
+        let call = Self {
+            log: Arc::clone(&self.log),
+            priority: self.priority,
+            request_id: self.request_id,
+            identity: self.identity.clone(),
+            // The details own this copy, and dropping it records nothing.
+            details: Arc::default(),
+            is_finished: true,
+            delay: Duration::ZERO,
+            unanswered: self.unanswered,
+            operation: self.operation.clone(),
+            origin: self.origin.clone(),
+            host: self.host.clone(),
+            claimed_access_key: None,
+            operator: self.operator.clone(),
+            parameters: self.parameters.clone(),
+            response: Elements::new(),
+        };
+        self.details.draft.get_or_init(|| Box::new(Draft::of(call).into()));
+    }
+
+    /// Returns the record of this call for the case that it gets no other, and the log for it.
+    pub(crate) fn to_draft(&self, collected: &Collected) -> (Record, Arc<dyn AuditSink>) {
+        (self.with_details(INTERRUPTED, collected), Arc::clone(&self.log.sink))
     }
 
     /// Returns whether the caller is authenticated.
@@ -164,12 +215,16 @@ impl CallRecord {
     }
 
     fn to_record(&self, outcome: Outcome<'_>) -> Record {
+        self.details.replace_draft();
         self.details.read(|collected| self.with_details(outcome, collected))
     }
 
     fn with_details(&self, outcome: Outcome<'_>, collected: &Collected) -> Record {
         let decision = collected.decision.as_ref().map(AuditDecision::of);
-        let resources = collected.resources.iter().map(|(arn, account)| Resource { arn, account: *account });
+        let new_key = collected.undecided.as_ref().and_then(|subject| subject.new_key.as_ref());
+        let new_key = new_key.filter(|key| !collected.resources.contains(key));
+        let resources = collected.resources.iter().chain(new_key);
+        let resources = resources.map(|(arn, account)| Resource { arn, account: *account });
         let address = self.origin.source_ip.map(|address| address.to_string()).unwrap_or_default();
         ApiCall {
             event_id: audit_uuid(self.request_id.event_id()),

@@ -1,6 +1,7 @@
 //! The caller of a request, its origin, and data for the audit record that is collected during the request. Only
 //! authentication creates a [`Caller`].
 
+use crate::draft::{Draft, Subject};
 use crate::{Committed, RequestId, ThrottleCause, Turn};
 use kms_attestation::Attestation;
 use kms_audit::Member;
@@ -13,7 +14,7 @@ use kms_web_identity::WebIdentity;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// An authenticated principal and the request that it makes.
 ///
@@ -118,6 +119,8 @@ pub struct AuditDetails {
     collected: Mutex<Collected>,
     /// The request's turn. It is kept here so that it lasts until the record is durable.
     turn: Mutex<Option<Turn>>,
+    /// Only a request that can change something has a draft.
+    pub(crate) draft: OnceLock<Box<Mutex<Draft>>>,
 }
 
 /// What [`AuditDetails`] have collected.
@@ -145,6 +148,8 @@ pub struct Collected {
     pub is_unsignable: bool,
     /// Why the request was throttled, if that happened before it had any effect.
     pub throttled: Option<ThrottleCause>,
+    /// The subject of a change that has begun, while its outcome is unknown.
+    pub undecided: Option<Box<Subject>>,
 }
 
 impl Caller {
@@ -389,6 +394,11 @@ impl AuditDetails {
                 Ok(())
             }
         }
+    }
+
+    /// Records the subject of a change that begins, or removes it because the outcome is known.
+    pub(crate) fn set_undecided(&self, subject: Option<Subject>) {
+        self.collected.lock().undecided = subject.map(Box::new);
     }
 
     /// Records the key of an operator's call, about which no policy decides.

@@ -52,7 +52,9 @@ impl Service {
         found: &FoundKey,
     ) -> Result<CommittedOrder, DisableError> {
         details.add_key(&found.arn);
-        let committed = self.control().propose(ControlBody::DisableEverywhere(found.key_id)).await?;
+        let body = ControlBody::DisableEverywhere(found.key_id);
+        self.draft_proposal(details, &body).await.map_err(|_store_failed| ControlLogError::Stopped)?;
+        let committed = self.control().propose(body).await?;
         details.settled(committed).map_err(DisableError::Refused)?;
 
         let index = self.control().read_barrier(BARRIER_DEADLINE).await?;
@@ -61,10 +63,10 @@ impl Service {
     }
 
     /// Applies an order that this Region knows and its store lacks, so that it does not undo the request which follows.
-    pub(crate) async fn apply_pending_order(&self, entry: &KeyEntry) -> Result<(), KmsError> {
+    pub(crate) async fn apply_pending_order(&self, details: &AuditDetails, entry: &KeyEntry) -> Result<(), KmsError> {
         let Some(set) = &entry.set else { return Ok(()) };
         match self.published().read(|regional, _| set.pending_order(regional, &entry.record)) {
-            Some(order) => self.change_key(entry, RegionalBody::ApplyDisableOrder(set.key_id, order)).await,
+            Some(order) => self.change_key(details, entry, RegionalBody::ApplyDisableOrder(set.key_id, order)).await,
             None => Ok(()),
         }
     }
@@ -80,7 +82,7 @@ impl Service {
     ) -> Result<DisableConfirmation, KmsError> {
         details.add_key(&found.arn);
         // A key that waits for its deletion or for an import refuses the command. Its state shows that it is not usable.
-        let _refused = self.submit(RegionalBody::DisableKey(found.key_id)).await?;
+        let _refused = self.submit_change(details, RegionalBody::DisableKey(found.key_id)).await?;
         let entry = self.published().key(&found.key_id).ok_or_else(|| KmsError::KeyNotFound(found.arn.clone()))?;
         let state = entry.state();
         Ok(DisableConfirmation {

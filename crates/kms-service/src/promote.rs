@@ -275,7 +275,11 @@ impl Service {
             to: plan.to.clone(),
             expected_epoch: plan.epoch,
         };
-        let mut outcome = self.control().propose(ControlBody::UpdatePrimary(body.clone())).await;
+        let (Promoter::Principal(caller) | Promoter::Operator(caller)) = promoter;
+        let command = ControlBody::UpdatePrimary(body.clone());
+        self.draft_proposal(&caller.details, &command).await?;
+
+        let mut outcome = self.control().propose(command).await;
         let not_ready = ControlOutcome::Refused(Refusal::NoReplica);
         if outcome.as_ref().is_ok_and(|committed| committed.outcome == not_ready) {
             // The target has reported its replica directly. Its report in the control log may not be applied yet.
@@ -284,7 +288,6 @@ impl Service {
                 outcome = self.control().propose(ControlBody::UpdatePrimary(body)).await;
             }
         }
-        let (Promoter::Principal(caller) | Promoter::Operator(caller)) = promoter;
         match outcome.map(|committed| caller.details.settled(committed)) {
             Ok(Ok(())) => {}
             Ok(Err(Refusal::NoReplica)) => {

@@ -318,7 +318,8 @@ impl Service {
         Ok(id)
     }
 
-    /// Submits a regional command; the operation converts a refusal into AWS's error.
+    /// Submits a regional command of background work, or of an operator's call whose draft is stored. A principal's request
+    /// needs [`Self::submit_change`].
     pub(crate) async fn submit(&self, body: RegionalBody) -> Result<Result<(), RegionalRefusal>, KmsError> {
         match self.submit_for(body).await? {
             RegionalOutcome::Done | RegionalOutcome::GrantExists(_) => Ok(Ok(())),
@@ -344,6 +345,7 @@ impl Service {
         body: ControlBody,
     ) -> Result<Result<(), Refusal>, KmsError> {
         self.admit(&body).await?;
+        self.draft_proposal(details, &body).await?;
         if let Some(outcome) = self.propose_through_holder(&body).await? {
             return Ok(outcome);
         }

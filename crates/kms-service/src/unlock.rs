@@ -19,7 +19,7 @@ impl Service {
 
         // The default policy names only the account, whose name has no history.
         let policy = kms_policy::default_key_policy(self.partition(), &entry.record.account);
-        self.change_key(&entry, RegionalBody::PutKeyPolicy(found.key_id, policy, NameEpoch::FIRST)).await?;
+        self.change_key(details, &entry, RegionalBody::PutKeyPolicy(found.key_id, policy, NameEpoch::FIRST)).await?;
         Ok(former)
     }
 }

@@ -128,6 +128,8 @@ impl Service {
         attempt: Attempt<'a>,
     ) -> Result<Result<Attempt<'a>, Refusal>, KmsError> {
         let Some(change) = &attempt.change else { return Err(KmsError::Internal) };
+        self.draft_proposal(&attempt.caller.details, &change.body).await?;
+
         let committed = self.control().propose_as(change.id, change.body.clone()).await;
         // The log may contain the proposal of an earlier attempt at another index.
         let committed = committed.map(|done| Committed { index: done.index.filter(|_| !change.is_repeated), ..done });

@@ -157,7 +157,13 @@ impl SledStore {
     /// Returns the size of the database file in bytes; 0 if it cannot be read.
     #[must_use]
     pub fn approximate_bytes(&self) -> u64 {
-        layout::file_bytes(&layout::database(&self.directory))
+        Self::bytes_in(&self.directory)
+    }
+
+    /// Returns the same for the store in a directory, which need not be open.
+    #[must_use]
+    pub fn bytes_in(directory: &Path) -> u64 {
+        layout::file_bytes(&layout::database(directory))
     }
 
     /// Returns the bytes of all rows, with an estimate of what sled stores for each besides key and value.

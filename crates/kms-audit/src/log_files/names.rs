@@ -128,7 +128,8 @@ pub(crate) fn head_file(region: &RegionName) -> String {
 }
 
 /// Returns the name of the file that reserves space for operators.
-pub(crate) fn reserve_file(region: &RegionName) -> String {
+#[must_use]
+pub fn reserve_file(region: &RegionName) -> String {
     format!("{PREFIX}{region}.reserve")
 }
 

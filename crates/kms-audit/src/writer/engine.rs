@@ -55,7 +55,8 @@ impl Engine {
     /// Starts with an opened log, and writes the first record. If this fails, the writer starts in the state after any
     /// other failure.
     pub(super) fn start(ports: WriterPorts, options: &WriterOptions, opened: Opened, shared: Arc<Shared>) -> Self {
-        let reserve = Reserve::new(Arc::clone(&ports.volume), opened.chain.log(), options.reserve_bytes);
+        let reserve =
+            Reserve::new(Arc::clone(&ports.volume), opened.chain.log(), options.reserve_bytes, options.margin_bytes);
         let journal = Journal::new(Arc::clone(&ports.volume), opened.chain.log(), options.journal_bytes);
         let mut engine = Self {
             ports,

@@ -36,6 +36,8 @@ pub struct WriterOptions {
     /// Space that is reserved for operators' actions on a full disk, in bytes; zero for none. After a full disk the
     /// writer accepts requests again when the whole reserve fits. Default 16 MiB.
     pub reserve_bytes: u64,
+    /// Space that must stay free when the writer takes the reserve, for others that write to the disk, in bytes. Default 0.
+    pub margin_bytes: u64,
     /// Size of the journal, which makes records durable faster, in bytes; zero disables it. It is used after
     /// [`crate::AuditLog::allow_journal`], and only while the disk has space for it. Default 4 MiB.
     pub journal_bytes: u64,
@@ -74,6 +76,7 @@ impl Default for WriterOptions {
         Self {
             unrecordable: Unrecordable::default(),
             reserve_bytes: 16 * 1024 * 1024,
+            margin_bytes: 0,
             journal_bytes: 4 * 1024 * 1024,
             interval: Duration::from_secs(1),
             deadline: Duration::from_secs(10),

@@ -1,6 +1,6 @@
 //! Space reserved for operators' actions: a file of zeros that is deleted when the disk is full.
 
-use crate::log_files::reserve_file;
+use crate::log_files::{reserve_file, unless_missing};
 use crate::{LogName, Volume};
 use std::io;
 use std::sync::Arc;
@@ -10,13 +10,14 @@ pub(super) struct Reserve {
     volume: Arc<dyn Volume>,
     name: String,
     bytes: u64,
+    margin: u64,
     held: bool,
 }
 
 impl Reserve {
     /// Creates a reserve without taking the space.
-    pub(super) fn new(volume: Arc<dyn Volume>, log: &LogName, bytes: u64) -> Self {
-        Self { volume, name: reserve_file(log.region()), bytes, held: false }
+    pub(super) fn new(volume: Arc<dyn Volume>, log: &LogName, bytes: u64, margin: u64) -> Self {
+        Self { volume, name: reserve_file(log.region()), bytes, margin, held: false }
     }
 
     /// Takes the complete space, or none.
@@ -24,6 +25,10 @@ impl Reserve {
         if self.held || self.bytes == 0 {
             return Ok(());
         }
+        if self.margin > 0 && !self.leaves_margin()? {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+
         let taken = self.volume.open_or_create(&self.name).and_then(|mut file| {
             file.allocate(self.bytes)?;
             file.sync()
@@ -35,6 +40,14 @@ impl Reserve {
         taken?;
         self.held = true;
         Ok(())
+    }
+
+    /// Returns whether the file is complete, or can be completed without the margin. An attempt would not do: while it fails,
+    /// ext4 has no space for anything else.
+    fn leaves_margin(&self) -> io::Result<bool> {
+        let length = unless_missing(self.volume.open(&self.name))?.map_or(Ok(0), |file| file.length())?;
+        let missing = self.bytes.saturating_sub(length);
+        Ok(missing == 0 || self.volume.free()? >= missing.saturating_add(self.margin))
     }
 
     /// Deletes the reserve. A failure is only logged, because the writer continues with the available space.

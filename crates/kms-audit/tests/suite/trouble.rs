@@ -67,6 +67,18 @@ fn requests_are_refused_until_the_reserve_is_complete_again() {
 }
 
 #[test]
+fn the_reserve_leaves_its_margin_to_others() {
+    let mut node = node();
+    node.options.margin_bytes = RESERVE / 2;
+    node.volume.set_capacity(Some(RESERVE * 5 / 4));
+    let log = node.open();
+    assert_eq!(log.check(Priority::Request), Err(AuditError::Full));
+
+    node.volume.set_capacity(Some(RESERVE * 7 / 4));
+    wait_until("the log recovers", || log.check(Priority::Request).is_ok());
+}
+
+#[test]
 fn operators_are_refused_only_when_the_reserve_is_used_up() {
     let mut node = node();
     node.options.interval = Duration::from_secs(3600);

@@ -110,6 +110,10 @@ impl AuditSink for Audit {
         self.log.check(priority)
     }
 
+    fn keep_draft(&self, _: Record) -> PortFuture<'_, Result<(), AuditError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     fn record(&self, record: Record, priority: Priority) -> PortFuture<'_, Result<(), AuditError>> {
         let (done, recorded) = oneshot::channel();
         self.log.submit(

@@ -5,6 +5,7 @@ mod additional_data;
 mod cloudtrail;
 mod cloudwatch;
 mod condition_keys;
+mod drafts;
 mod kinds;
 mod management;
 mod mutations;

@@ -83,6 +83,7 @@ pub(crate) async fn run_with_id(
 ) -> Result<Bytes, Fault> {
     let request = CreateGrantRequest { grant_id: Some(grant_id), ..decode::<Wire>(body, noted)? };
     *noted = std::mem::take(noted).text(Member::GRANT_ID, grant_id.to_string());
+    caller.details().draft_parameters(noted);
     service.check_rate(&caller, RateClass::of(KmsOperation::CreateGrant))?;
 
     let response = service.create_grant(Authenticated { caller, request }).await?;

@@ -20,8 +20,15 @@ const PROBE: &str = "/meridian.peer.v1.Peer/Probe";
 /// Returns whether a call needs no [`admit`]: it is that of a Region or a principal whose certificate is in force.
 pub(super) fn is_open<B>(handles: &Handles, request: &http::Request<B>) -> bool {
     request.extensions().get::<Peer>().is_some_and(|Peer { certificate, .. }| {
-        !matches!(certificate.identity, PeerIdentity::Operator(..)) && !handles.tls.revocations().cover(certificate)
+        !matches!(certificate.identity, PeerIdentity::Operator(..))
+            && !handles.tls.revocations().cover(certificate)
+            && !waits_for_space(handles, &certificate.identity)
     })
+}
+
+/// Returns whether the caller is a Region, and this node has started on a full volume.
+fn waits_for_space(handles: &Handles, caller: &PeerIdentity) -> bool {
+    matches!(caller, PeerIdentity::Region(_)) && handles.start_reserve.is_waiting()
 }
 
 /// Decides about a call. The refusal of an operator in force is recorded. That of a revoked certificate is only logged,
@@ -29,6 +36,10 @@ pub(super) fn is_open<B>(handles: &Handles, request: &http::Request<B>) -> bool 
 pub(super) async fn admit(handles: &Arc<Handles>, head: &mut Parts) -> Result<(), Status> {
     let peer = head.extensions.get::<Peer>().ok_or_else(|| Status::unauthenticated("no client certificate"))?;
     let certificate = Arc::clone(&peer.certificate);
+    if waits_for_space(handles, &certificate.identity) {
+        return Err(Status::unavailable("the data volume of this Region is full"));
+    }
+
     let method = rights::of(head.uri.path());
     let is_reading = matches!(method, Some((_, Need::Anyone | Need::Right(Rights::Read))));
     // It is the way to a majority when every Region is a copy, so there is nothing to catch up with.

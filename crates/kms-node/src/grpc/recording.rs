@@ -150,6 +150,10 @@ impl Call {
         W: Future<Output = Result<A, Status>>,
     {
         let mut recording = self.begin(handles, &request)?;
+        if let Err(error) = recording.record.keep_draft().await {
+            return recording.finish(Err(unrecorded(&error))).await;
+        }
+
         let details = Arc::clone(recording.record.details());
         let outcome = recording.traced(work(request.into_inner(), details)).await;
         if let Ok(answer) = &outcome {

@@ -3,6 +3,7 @@
 
 pub(crate) mod checkpoints;
 pub(super) mod deleted_keys;
+mod drafts;
 pub(super) mod events;
 pub(super) mod faults;
 pub(super) mod history;
@@ -14,7 +15,9 @@ mod volumes;
 mod watched_store;
 
 use crate::config::NodeConfig;
+use crate::node::storage::start_reserve::audit_margin;
 use crate::signatures::RegionSigner;
+use drafts::Drafts;
 use futures::FutureExt as _;
 use kms_audit::{
     Archive, ArchiveError, ArchiveNote, ArchivePlace, AuditError, AuditLog, CheckpointCopy, DamagedDays, Day,
@@ -25,6 +28,7 @@ use kms_audit::{
 use kms_core::control::{ControlState, FormatLevel};
 use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
+use kms_store::Store;
 use kms_types::Timestamp;
 use mirror_lag::MirrorLag;
 use std::path::{Path, PathBuf};
@@ -64,7 +68,8 @@ pub(crate) struct RegionAudit {
     pub(crate) volumes: Arc<Volumes>,
     /// Why old pieces are not removed.
     pub(crate) retention: retention::Failures,
-    log: AuditLog,
+    log: Arc<AuditLog>,
+    drafts: Arc<Drafts>,
     answers: UnboundedSender<Answer>,
     /// For the records of callers' requests, which wait on another runtime.
     callers_answers: OnceLock<UnboundedSender<Answer>>,
@@ -95,6 +100,7 @@ impl RegionAudit {
     /// Fails when the log is damaged, in use, or its directory cannot be made.
     pub(crate) fn open(
         config: &NodeConfig,
+        store: &Arc<dyn Store>,
         signer: &Arc<RegionSigner>,
         clock: &Arc<dyn Clock>,
         known: Vec<Head>,
@@ -110,6 +116,7 @@ impl RegionAudit {
         };
         let options = WriterOptions {
             unrecordable: if config.audit.danger_go_on { Unrecordable::DangerGoOn } else { Unrecordable::Refuse },
+            margin_bytes: audit_margin(&config.data_dir),
             deadline: DEADLINE,
             known_heads: known,
             compress_closed_days: config.audit.compress_closed_days,
@@ -128,12 +135,17 @@ impl RegionAudit {
         let awaited = Arc::clone(&mirror);
         log.set_before_removal(Box::new(move |sequence, continues| awaited.let_catch_up(sequence, continues)));
 
+        let log = Arc::new(log);
+        let files = LogFiles::of(Arc::clone(&ports.volume), name.clone())?;
+        let drafts = Drafts::open(Arc::clone(store), Arc::clone(&log), files, Arc::clone(clock))?;
+
         let (answers, to_hand_over) = unbounded_channel();
         tokio::spawn(hand_over(to_hand_over).boxed());
         Ok(Self {
             mirror,
             volumes: Arc::new(Volumes::new(config)),
             log,
+            drafts,
             answers,
             callers_answers: OnceLock::new(),
             directory,
@@ -172,10 +184,16 @@ impl RegionAudit {
     /// Ends the log with the record of a clean stop. Dropping it would not do: a thread that outlives the node may hold it
     /// until the process ends.
     pub(crate) async fn close(self: Arc<Self>) {
-        let closing = tokio::time::timeout(DEADLINE, tokio::task::spawn_blocking(move || self.log.close()));
+        let closing = tokio::time::timeout(DEADLINE, tokio::task::spawn_blocking(move || self.close_now()));
         if !matches!(closing.await, Ok(Ok(()))) {
             tracing::warn!("the audit log could not be closed in time");
         }
+    }
+
+    /// Closes the log first, because its last records settle their drafts.
+    fn close_now(&self) {
+        self.log.close();
+        self.drafts.close();
     }
 
     /// Records an event that this Region reports of itself, such as a fault. Nothing else can repeat such a record, so
@@ -340,6 +358,12 @@ impl RegionAudit {
     }
 }
 
+impl Drop for RegionAudit {
+    fn drop(&mut self) {
+        self.close_now();
+    }
+}
+
 /// Opens a log. When an operator accepts damage, a log that is whole and merely not the one that was signed continues
 /// as it is; the Region declares the break then.
 fn open(ports: &WriterPorts, name: &LogName, options: WriterOptions) -> Result<(AuditLog, bool), OpenError> {
@@ -405,8 +429,14 @@ impl AuditSink for RegionAudit {
             (Priority::Request, Some(of_callers)) => of_callers.clone(),
             _ => self.answers.clone(),
         };
-        // Fails only while the runtime ends; then no request waits either.
-        let answer = move |result| answers.send(Answer { waiting, result }).unwrap_or_default();
+        let draft = (!record.is_read_only()).then(|| (Arc::clone(&self.drafts), record.event_id()));
+        let answer = move |result| {
+            if let Some((drafts, event_id)) = draft {
+                drafts.settle(event_id, &result);
+            }
+            // Fails only while the runtime ends; then no request waits either.
+            answers.send(Answer { waiting, result }).unwrap_or_default();
+        };
         self.log.submit(record, priority, Box::new(answer));
         Box::pin(async move {
             match tokio::time::timeout(DEADLINE, outcome).await {
@@ -416,6 +446,11 @@ impl AuditSink for RegionAudit {
                 Err(_elapsed) => Err(AuditError::Deadline),
             }
         })
+    }
+
+    fn keep_draft(&self, draft: Record) -> PortFuture<'_, Result<(), AuditError>> {
+        let stored = tokio::time::timeout(DEADLINE, self.drafts.keep(&draft));
+        Box::pin(stored.map(|stored| stored.unwrap_or(Err(AuditError::Deadline))))
     }
 }
 

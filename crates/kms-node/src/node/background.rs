@@ -22,6 +22,7 @@ use kms_crypto::Entropy;
 use kms_service::RegionalLog;
 use kms_store::Store;
 use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
 
 /// A Region that starts waits this many of its longest election timeouts for a leader before it is ready without one.
 const CATCH_UP_ELECTIONS: u32 = 3;
@@ -48,23 +49,25 @@ pub(super) fn start(
     let TaskParts { store, regional, entropy, clock, own_log } = parts;
     let signed = own_log.signed();
 
-    start_for_keys(tasks, handles);
+    let events_compared = CancellationToken::new();
+    start_for_keys(tasks, handles, events_compared.clone());
     start_registrar(tasks, handles, &store, entropy);
     start_for_backups(tasks, handles, &regional)?;
-    start_for_audit(tasks, config, handles, &store, own_log)?;
+    start_for_audit(tasks, config, handles, &store, own_log, events_compared)?;
     start_clock_watch(tasks, config, handles, &store, clock);
     start_catch_up(tasks, config, handles, signed);
+    tasks.spawn("start reserve", Arc::clone(&handles.start_reserve).run(tasks.stop_token()));
     tasks.spawn_finite("settling", super::settling::run(Arc::clone(handles), tasks.stop_token()));
     Ok(())
 }
 
 /// Starts the work on callers' keys and on the Region's own.
-fn start_for_keys(tasks: &mut Tasks, handles: &Handles) {
+fn start_for_keys(tasks: &mut Tasks, handles: &Handles, events_compared: CancellationToken) {
     let (Handles { keys, hierarchy, audit, .. }, stop) = (handles, tasks.stop_token());
     let service = || Arc::clone(&handles.service);
     let (pending, missing) = (Arc::clone(&keys.pending), Arc::clone(&keys.missing));
     tasks.spawn("reconciler", reconciler::run(service(), pending, missing, stop.clone()));
-    tasks.spawn("schedules", schedules::run(service(), stop.clone()));
+    tasks.spawn("schedules", schedules::run(service(), events_compared, stop.clone()));
     tasks.spawn("Region KEK rotation", Arc::clone(&hierarchy.keks).run(stop.clone()));
     tasks.spawn("root key change", root_key_change::run(hierarchy.clone(), Arc::clone(audit), stop.clone()));
     tasks.spawn("last uses", last_uses::run(service(), stop.clone()));
@@ -138,6 +141,7 @@ fn start_for_audit(
     handles: &Handles,
     store: &Arc<dyn Store>,
     own_log: OwnLog,
+    events_compared: CancellationToken,
 ) -> anyhow::Result<()> {
     let (Handles { service, control, clock, audit, member, keys, .. }, stop) = (handles, tasks.stop_token());
     let parts = CheckpointParts {
@@ -163,6 +167,7 @@ fn start_for_audit(
         clock: Arc::clone(clock),
         audit: Arc::clone(audit),
         pending: Arc::clone(&keys.pending),
+        compared: events_compared,
     };
     tasks.spawn("audit events", Events::new(parts, Arc::clone(store), recorded_to)?.run(stop.clone()));
     let calls = Arc::clone(&handles.requests.call_log);

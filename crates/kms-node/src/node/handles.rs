@@ -14,6 +14,7 @@ use super::metrics::CallMetrics;
 use super::peers::Peers;
 use super::process::Process;
 use super::settling::Settling;
+use super::storage::start_reserve::StartReserve;
 use super::traces::Traces;
 use crate::listen::Stopping;
 use crate::tls::NodeTls;
@@ -36,6 +37,8 @@ pub(crate) struct Handles {
     pub(crate) settling: Settling,
     /// The fault of the store, if any.
     pub(crate) store_trouble: Arc<StoreTrouble>,
+    /// The space for a start on a full volume.
+    pub(crate) start_reserve: Arc<StartReserve>,
 
     pub(crate) backups: Backups,
     pub(crate) hierarchy: KeyHierarchy,

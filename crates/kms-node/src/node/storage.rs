@@ -3,4 +3,5 @@
 pub(crate) mod regional_rows;
 pub(crate) mod regional_writer;
 mod revoked_grants;
+pub(crate) mod start_reserve;
 pub(crate) mod unstamped_store;

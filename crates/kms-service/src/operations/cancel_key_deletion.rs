@@ -36,7 +36,7 @@ impl Service {
         let entry =
             self.resolve(&self.access(&caller, Action::CancelKeyDeletion), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::CancelKeyDeletion)?;
-        self.change_key(&entry, RegionalBody::CancelDeletion(entry.record.key_id)).await?;
+        self.change_key(&caller.details, &entry, RegionalBody::CancelDeletion(entry.record.key_id)).await?;
         Ok(CancelKeyDeletionResponse { key_id: entry.arn_text() })
     }
 }

@@ -72,7 +72,8 @@ impl Service {
             self.check_dry_run(&entry, &grant)?;
             return Err(KmsError::DryRun);
         }
-        let grant_id = match self.submit_for(RegionalBody::CreateGrant(Box::new(grant.clone()))).await? {
+        let body = RegionalBody::CreateGrant(Box::new(grant.clone()));
+        let grant_id = match self.submit_change_for(&caller.details, body).await? {
             RegionalOutcome::Done => grant.grant_id,
             RegionalOutcome::GrantExists(grant_id) => grant_id,
             RegionalOutcome::Refused(refusal) => return Err(self.grant_refused(&entry, &refusal)),

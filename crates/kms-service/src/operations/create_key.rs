@@ -148,7 +148,9 @@ impl Service {
             material,
         };
         // The only possible refusal is that the random UUID exists already.
-        self.submit(RegionalBody::CreateKey(Box::new(body))).await?.map_err(|_opaque| KmsError::Internal)
+        self.submit_change(&caller.details, RegionalBody::CreateKey(Box::new(body)))
+            .await?
+            .map_err(|_opaque| KmsError::Internal)
     }
 
     /// Returns the change of an earlier identical request with an unknown outcome, which may have created a key. If

@@ -28,6 +28,6 @@ impl Service {
             .ok_or_else(|| self.missing(KmsError::AliasNotFound(alias.clone())))?;
         let entry = self.authorised_key(&access, caller.account(), target).await?;
         let body = RegionalBody::DeleteAlias(caller.account(), alias.name.clone());
-        self.change_alias(&alias, &entry.arn(), body).await
+        self.change_alias(&caller.details, &alias, &entry.arn(), body).await
     }
 }

@@ -56,7 +56,9 @@ impl Service {
         } else {
             // The store may lack an import. The request's stamp keeps a restore from returning it.
             let body = RegionalBody::DeleteImportedMaterial { key_id: entry.record.key_id, material_id: None };
-            self.submit(body).await?.map_err(|refusal| regional_refused(&entry.arn(), &refusal))?;
+            self.submit_change(&caller.details, body)
+                .await?
+                .map_err(|refusal| regional_refused(&entry.arn(), &refusal))?;
         }
         let deleted = request.key_material_id.or(current).and_then(|id| shown_id(&entry, id));
         let shown = symmetric.then(|| deleted.map(|id| id.to_string()).unwrap_or_default());
@@ -88,7 +90,7 @@ impl Service {
             return Ok(());
         }
         let body = RegionalBody::DeleteImportedMaterial { key_id, material_id: Some(material_id) };
-        match self.submit(body).await? {
+        match self.submit_change(details, body).await? {
             Ok(()) => {}
             Err(RegionalRefusal::MaterialNotFound) => return Err(not_found()),
             Err(refusal) => return Err(regional_refused(&entry.arn(), &refusal)),

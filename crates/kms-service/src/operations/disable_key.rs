@@ -22,6 +22,6 @@ impl Service {
         let Authenticated { caller, request } = request;
         let entry = self.resolve(&self.access(&caller, Action::DisableKey), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::DisableKey)?;
-        self.change_key(&entry, RegionalBody::DisableKey(entry.record.key_id)).await
+        self.change_key(&caller.details, &entry, RegionalBody::DisableKey(entry.record.key_id)).await
     }
 }

@@ -22,7 +22,7 @@ impl Service {
         let Authenticated { caller, request } = request;
         let entry = self.resolve(&self.access(&caller, Action::EnableKey), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::EnableKey)?;
-        self.apply_pending_order(&entry).await?;
-        self.change_key(&entry, RegionalBody::EnableKey(entry.record.key_id)).await
+        self.apply_pending_order(&caller.details, &entry).await?;
+        self.change_key(&caller.details, &entry, RegionalBody::EnableKey(entry.record.key_id)).await
     }
 }

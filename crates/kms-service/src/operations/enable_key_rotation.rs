@@ -54,7 +54,7 @@ impl Service {
                 let body = SetRotation { key_id, expected_epoch: set.epoch, schedule };
                 self.change_key_set(details, entry, ControlBody::SetRotation(body)).await
             }
-            None => self.change_key(entry, RegionalBody::SetRotation(key_id, schedule)).await,
+            None => self.change_key(details, entry, RegionalBody::SetRotation(key_id, schedule)).await,
         }
     }
 }

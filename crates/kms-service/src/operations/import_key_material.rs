@@ -93,7 +93,7 @@ impl Service {
             expires_at,
             description: request.key_material_description,
         };
-        let imported = self.submit(RegionalBody::ImportMaterial(Box::new(body))).await?;
+        let imported = self.submit_change(&caller.details, RegionalBody::ImportMaterial(Box::new(body))).await?;
         imported.map_err(|refusal| import_refused(&entry, &material_id, &refusal))?;
         self.report_to_key_set(&entry.record.key_id).await;
         let key_material_id = shown_id(&entry, material_id);

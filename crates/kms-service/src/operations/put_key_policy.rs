@@ -42,6 +42,11 @@ impl Service {
         }
         entry.check_state(KmsOperation::PutKeyPolicy)?;
         let policy = PolicyDocument::text_to_store(&request.policy).to_owned();
-        self.change_key(&entry, RegionalBody::PutKeyPolicy(entry.record.key_id, policy, document.names())).await
+        self.change_key(
+            &caller.details,
+            &entry,
+            RegionalBody::PutKeyPolicy(entry.record.key_id, policy, document.names()),
+        )
+        .await
     }
 }

@@ -10,19 +10,25 @@ use kms_types::{AliasArn, KeyArn, RegionName};
 
 impl Service {
     /// Changes independent properties of a key.
-    pub(crate) async fn change_key(&self, entry: &KeyEntry, body: RegionalBody) -> Result<(), KmsError> {
-        self.submit(body).await?.map_err(|refusal| regional_refused(&entry.arn(), &refusal))
+    pub(crate) async fn change_key(
+        &self,
+        details: &AuditDetails,
+        entry: &KeyEntry,
+        body: RegionalBody,
+    ) -> Result<(), KmsError> {
+        self.submit_change(details, body).await?.map_err(|refusal| regional_refused(&entry.arn(), &refusal))
     }
 
     /// Creates, moves or deletes an alias of a key.
     pub(crate) async fn change_alias(
         &self,
+        details: &AuditDetails,
         alias: &AliasArn,
         key: &KeyArn,
         body: RegionalBody,
     ) -> Result<(), KmsError> {
         let limit = self.config().quotas.aliases_per_key;
-        self.submit(body).await?.map_err(|refusal| alias_refused(alias, key, limit, &refusal))
+        self.submit_change(details, body).await?.map_err(|refusal| alias_refused(alias, key, limit, &refusal))
     }
 
     /// Changes shared properties of a multi-Region key that is primary here.

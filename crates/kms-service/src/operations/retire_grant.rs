@@ -30,7 +30,7 @@ impl Service {
         match (self.published().key(&key_id), grant) {
             (Some(entry), Some(grant)) if grant.account == account => {
                 access.authorise_retirement(&entry, &grant)?;
-                self.end_grant(&entry, &grant_id, request.dry_run).await?;
+                self.end_grant(&caller.details, &entry, &grant_id, request.dry_run).await?;
                 caller.details.retired(grant_id);
                 Ok(())
             }

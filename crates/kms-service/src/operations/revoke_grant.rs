@@ -2,7 +2,7 @@
 
 use super::grants::parse_grant_id;
 use crate::resolve::Accept;
-use crate::{Authenticated, KeyEntry, KmsError, Service};
+use crate::{AuditDetails, Authenticated, KeyEntry, KmsError, Service};
 use kms_core::regional::{RegionalBody, RegionalRefusal};
 use kms_policy::Action;
 use kms_types::GrantId;
@@ -25,11 +25,17 @@ impl Service {
         let Authenticated { caller, request } = request;
         let entry = self.resolve(&self.access(&caller, Action::RevokeGrant), &request.key_id, Accept::KeyOnly).await?;
         let grant_id = parse_grant_id(&request.grant_id)?;
-        self.end_grant(&entry, &grant_id, request.dry_run).await
+        self.end_grant(&caller.details, &entry, &grant_id, request.dry_run).await
     }
 
     /// Deletes a grant for an authorised caller.
-    pub(crate) async fn end_grant(&self, entry: &KeyEntry, grant_id: &GrantId, dry_run: bool) -> Result<(), KmsError> {
+    pub(crate) async fn end_grant(
+        &self,
+        details: &AuditDetails,
+        entry: &KeyEntry,
+        grant_id: &GrantId,
+        dry_run: bool,
+    ) -> Result<(), KmsError> {
         let not_found = || self.missing(KmsError::GrantNotFound { key: entry.arn(), grant_id: *grant_id });
         if !entry.live.grants.has(grant_id) {
             return Err(not_found());
@@ -38,7 +44,7 @@ impl Service {
             return Err(KmsError::DryRun);
         }
         let body = RegionalBody::DeleteGrant { key_id: entry.record.key_id, grant_id: *grant_id };
-        match self.submit(body).await? {
+        match self.submit_change(details, body).await? {
             Err(RegionalRefusal::GrantNotFound) => Err(not_found()),
             done => done.map_err(|refusal| super::refused::regional_refused(&entry.arn(), &refusal)),
         }

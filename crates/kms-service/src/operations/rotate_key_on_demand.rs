@@ -77,7 +77,7 @@ impl Service {
         }
         let Some(set) = &entry.set else {
             let body = RegionalBody::RotateToImported { key_id, on_demand_limit };
-            return match self.submit(body).await? {
+            return match self.submit_change(&caller.details, body).await? {
                 Err(RegionalRefusal::NothingPending) => Err(nothing_pending(entry)),
                 done => done.map_err(|refusal| regional_refused(&entry.arn(), &refusal)),
             };
@@ -115,13 +115,20 @@ impl Service {
         rotation_type: RotationType,
     ) -> Result<(), KmsError> {
         if entry.record.is_multi_region() {
-            self.stage(request, entry, rotation_type).await
-        } else {
-            self.rotate_single_region(entry, rotation_type).await
+            return self.stage(request, entry, rotation_type).await;
+        }
+        match request {
+            Some((caller, _)) => self.rotate_single_region(&caller.details, entry, rotation_type).await,
+            None => self.rotate_single_region(&AuditDetails::default(), entry, rotation_type).await,
         }
     }
 
-    async fn rotate_single_region(&self, entry: &KeyEntry, rotation_type: RotationType) -> Result<(), KmsError> {
+    async fn rotate_single_region(
+        &self,
+        details: &AuditDetails,
+        entry: &KeyEntry,
+        rotation_type: RotationType,
+    ) -> Result<(), KmsError> {
         let key_id = entry.record.key_id;
         let material = self.keyring().generate(entry.record.spec)?;
         let period = entry.record.rotation.map(|r| r.period_days);
@@ -132,7 +139,7 @@ impl Service {
             next_rotation_at: self.next_rotation(rotation_type, period),
             on_demand_limit: self.config().quotas.on_demand_rotations_per_key,
         };
-        self.change_key(entry, RegionalBody::RotateMaterial(body)).await
+        self.change_key(details, entry, RegionalBody::RotateMaterial(body)).await
     }
 
     /// Generates material, seals it to every holding Region and proposes it. Repeats this if a replica was added or

@@ -48,7 +48,7 @@ impl Service {
         let window = self.config().day_length.days(window_days);
         let deletion_date = (!waits_for_replicas(&entry)).then(|| self.clock().latest().plus(window));
         let body = ScheduleDeletion { key_id: entry.record.key_id, window_days, deletion_date };
-        self.change_key(&entry, RegionalBody::ScheduleDeletion(body)).await?;
+        self.change_key(&caller.details, &entry, RegionalBody::ScheduleDeletion(body)).await?;
         Ok(ScheduleKeyDeletionResponse {
             key_id: entry.arn_text(),
             deletion_date,

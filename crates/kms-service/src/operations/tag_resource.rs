@@ -29,7 +29,7 @@ impl Service {
         check_tags(&request.tags)?;
         let tags = request.tags.iter().cloned().collect();
         self.check_new_tags(&entry, &tags).await?;
-        self.change_key(&entry, RegionalBody::Tag(entry.record.key_id, tags)).await?;
+        self.change_key(&caller.details, &entry, RegionalBody::Tag(entry.record.key_id, tags)).await?;
         self.share_tags(&entry, |key| request.tags.iter().any(|(changed, _)| changed == key)).await;
         Ok(())
     }

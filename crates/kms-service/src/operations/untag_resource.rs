@@ -27,7 +27,7 @@ impl Service {
 
         // A reserved tag never exists. Its tombstone would be read as one of the store's own marks.
         let tag_keys = request.tag_keys.iter().filter(|key| !super::tags::is_reserved(key)).cloned().collect();
-        self.change_key(&entry, RegionalBody::Untag(entry.record.key_id, tag_keys)).await?;
+        self.change_key(&caller.details, &entry, RegionalBody::Untag(entry.record.key_id, tag_keys)).await?;
         self.share_tags(&entry, |key| request.tag_keys.iter().any(|changed| changed == key)).await;
         Ok(())
     }

@@ -38,6 +38,6 @@ impl Service {
             target: entry.record.key_id,
             alias_limit: self.config().quotas.aliases_per_key,
         });
-        self.change_alias(&alias, &entry.arn(), body).await
+        self.change_alias(&caller.details, &alias, &entry.arn(), body).await
     }
 }

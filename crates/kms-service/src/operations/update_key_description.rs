@@ -27,6 +27,7 @@ impl Service {
         let entry =
             self.resolve(&self.access(&caller, Action::UpdateKeyDescription), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::UpdateKeyDescription)?;
-        self.change_key(&entry, RegionalBody::SetDescription(entry.record.key_id, request.description)).await
+        self.change_key(&caller.details, &entry, RegionalBody::SetDescription(entry.record.key_id, request.description))
+            .await
     }
 }

@@ -81,6 +81,8 @@ fn region_with(attestation: Arc<AttestationVerifier>) -> (Service, Arc<Keyring>)
 #[derive(Debug, Default)]
 pub(super) struct MemoryAudit {
     pub(super) lines: Mutex<Vec<String>>,
+    pub(super) drafts: Mutex<Vec<serde_json::Value>>,
+    pub(super) refuses_drafts: std::sync::atomic::AtomicBool,
     pub(super) full: std::sync::atomic::AtomicBool,
     /// Answers to look-ups, in their order, and the questions.
     pub(super) pages: Mutex<VecDeque<Result<HistoryPage, HistoryFault>>>,
@@ -112,6 +114,14 @@ impl EventHistory for MemoryAudit {
 impl AuditSink for MemoryAudit {
     fn check(&self, _priority: Priority) -> Result<(), AuditError> {
         if self.full.load(Ordering::Relaxed) { Err(AuditError::Full) } else { Ok(()) }
+    }
+
+    fn keep_draft(&self, draft: Record) -> PortFuture<'_, Result<(), AuditError>> {
+        if self.refuses_drafts.load(Ordering::Relaxed) {
+            return Box::pin(std::future::ready(Err(AuditError::Device)));
+        }
+        self.drafts.lock().unwrap().push(serde_json::from_slice(&[draft.body(), b"}}"].concat()).unwrap());
+        Box::pin(std::future::ready(Ok(())))
     }
 
     fn record(&self, record: Record, priority: Priority) -> PortFuture<'_, Result<(), AuditError>> {

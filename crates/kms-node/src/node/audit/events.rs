@@ -73,6 +73,8 @@ pub(crate) struct EventParts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) audit: Arc<RegionAudit>,
     pub(crate) pending: Arc<PendingKeys>,
+    /// Cancelled when the keys have been compared with their rows for the first time.
+    pub(crate) compared: CancellationToken,
 }
 
 /// Records events until shutdown.
@@ -136,6 +138,7 @@ impl Events {
             }
             let is_kept;
             (waiting, is_kept) = self.record_keys(waiting, ask_log, &shutdown).await;
+            self.parts.compared.cancel();
             is_complete &= waiting.is_empty();
             has_all_rows &= is_kept;
             ask_log &= may_be_behind || !is_complete;

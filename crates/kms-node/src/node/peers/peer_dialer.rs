@@ -3,6 +3,7 @@
 use super::peer_addresses::PeerAddresses;
 use super::peer_partitions::user_agent;
 use crate::config::NodeConfig;
+use crate::node::storage::start_reserve::StartReserve;
 use crate::tls::NodeTls;
 use futures::{FutureExt as _, TryFutureExt as _};
 use kms_control::{Connecting, OpenTunnel};
@@ -19,26 +20,34 @@ pub(crate) struct TlsDialer {
     calls: PeerCalls,
     generation: Arc<AtomicU64>,
     addresses: Arc<PeerAddresses>,
+    reserve: Arc<StartReserve>,
     /// A channel runs on the runtime that has created it. A caller's request can be the first to need one that Raft uses too.
     runtime: Handle,
 }
 
 impl TlsDialer {
     /// Dials as the node with this configuration. The channels run on the current runtime.
-    pub(crate) fn new(config: &NodeConfig, tls: &NodeTls, addresses: Arc<PeerAddresses>) -> Self {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        tls: &NodeTls,
+        addresses: Arc<PeerAddresses>,
+        reserve: Arc<StartReserve>,
+    ) -> Self {
         let calls = PeerCalls {
             cluster_id: config.cluster_id.clone(),
             tls: Arc::clone(tls.client()),
             revocations: tls.revocations().clone(),
             user_agent: user_agent(config.partition),
         };
-        Self { calls, generation: Arc::clone(tls.generation()), addresses, runtime: Handle::current() }
+        Self { calls, generation: Arc::clone(tls.generation()), addresses, reserve, runtime: Handle::current() }
     }
 
-    /// Returns the lookup of a Region's address. `recorded` is its address in the control log.
+    /// Returns the lookup of a Region's address. `recorded` is its address in the control log. While this node waits for
+    /// space the address is empty, so that no connection is made.
     fn lookup(&self, region: &RegionName, recorded: &str) -> AddressLookup {
         let (addresses, of, recorded) = (Arc::clone(&self.addresses), region.clone(), recorded.to_owned());
-        Arc::new(move || addresses.address_of(&of, &recorded))
+        let reserve = Arc::clone(&self.reserve);
+        Arc::new(move || if reserve.is_waiting() { String::new() } else { addresses.address_of(&of, &recorded) })
     }
 }
 

@@ -14,6 +14,10 @@ impl AuditSink for Discarding {
         Ok(())
     }
 
+    fn keep_draft(&self, _: Record) -> PortFuture<'_, Result<(), AuditError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     fn record(&self, _: Record, _: Priority) -> PortFuture<'_, Result<(), AuditError>> {
         Box::pin(std::future::ready(Ok(())))
     }
