@@ -116,8 +116,7 @@ impl FormatLevel {
             }
             Self::SAFE_DEFAULTS => {
                 "`meridian status` has new findings: a Region that is not backed up, a cluster without an audit mirror, a \
-                 Region that can make no shared change, and Regions whose control states differ. A change that a crash \
-                 left without an audit record gets one at the next start."
+                 Region that can make no shared change, and Regions whose control states differ."
             }
             _ => "",
         }
