@@ -20,6 +20,7 @@ async fn a_node_starts_and_archives_again_and_again_while_another_program_fills_
     std::fs::create_dir_all(&data).unwrap();
     let Some(_disk) = SmallDisk::over(&data, "64m") else { return };
     cluster.start_all().await;
+    cluster.until_settled().await;
     let key_id = cluster.done(EU, "CreateKey", &json!({})).await["KeyMetadata"]["KeyId"].clone();
     let archive = cluster.directory().join("archive");
     std::fs::create_dir(&archive).unwrap();
@@ -39,7 +40,9 @@ async fn a_node_starts_and_archives_again_and_again_while_another_program_fills_
 
         cluster.start_without_waiting(EU);
         let arguments = ["audit", "archive", "--out", archive.to_str().unwrap(), "--keep-days", "0", "--region", EU];
-        eventually("the node archives", || async { (cluster.cli(&arguments).await.code == 0).then_some(()) }).await;
+        let archive_now = || async { Some(cluster.cli(&arguments).await).filter(|answer| answer.code == 0) };
+        let archived = eventually("the node archives", archive_now).await;
+        assert!(archived.stdout.contains("moved to"), "{archived:?}");
         assert_eq!(cluster.cli(&["status"]).await.code, 1);
     }
 

@@ -215,7 +215,11 @@ impl Audit for AuditService {
         };
         let (sender, progress) = mpsc::channel(archiving::MESSAGES_WAITING);
         let (audit, shutdown) = (Arc::clone(&self.handles.audit), self.shutdown.clone());
-        let keys = audit.archive_keys(&self.handles.control.state());
+        // A call that has waited for the start comes before the task that follows the format level.
+        let state = self.handles.control.state();
+        audit.allow_files_of(state.format_level());
+        let keys = audit.archive_keys(&state);
+
         self.start(async move {
             asked.run(audit, keys, recording, &sender, shutdown).await;
             drop(permit);
