@@ -271,6 +271,34 @@ async fn a_later_folder_stops_the_replica_that_an_earlier_file_has_returned_unle
     assert_eq!(described.key_metadata.unwrap().description.unwrap(), "last", "its owner may keep the replica");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_folder_of_a_former_replica_stays_needed_while_the_only_holder_is_down() {
+    let folder = BackupFolder::create();
+    let mut cluster = start(&REGIONS, &folder, SETTINGS).await;
+    let key_id = keys::create_primary(&cluster.kms(AP)).await;
+    keys::replicate(&cluster.kms(AP), &cluster.kms(EU), &key_id).await;
+    remove_and_add_eu(&mut cluster).await;
+    let has_unmerged_files = async |cluster: &Installed| {
+        let status = cluster.cli(&["status", "--output", "json"]).await.json();
+        let eu = status["regions"].as_array().unwrap().iter().find(|region| region["region"] == EU).unwrap();
+        eu["backup_folder"]["unrestored_generations"].as_array().is_some_and(|generations| !generations.is_empty())
+    };
+
+    cluster.kill(AP);
+    let us = cluster.kms(US);
+    eventually("the others have a leader", || async { us.create_key().multi_region(true).send().await.ok() }).await;
+    let refused = folder.restore(&cluster, &["--to", EU, "--yes"]).await;
+    let shown = format!("{}{}", refused.stdout, refused.stderr);
+    assert_eq!(refused.code, 1, "{shown}");
+    assert!(shown.contains(&key_id) && shown.contains(&format!("when {AP} is healthy")), "{shown}");
+    assert!(has_unmerged_files(&cluster).await);
+
+    cluster.start_again(AP).await;
+    let is_complete = || async { (folder.restore(&cluster, &["--to", EU, "--yes"]).await.code == 0).then_some(()) };
+    eventually("the holder confirms its copy", is_complete).await;
+    assert!(!has_unmerged_files(&cluster).await);
+}
+
 /// Removes eu-west-1, and adds it again with an empty disk and its former folder.
 async fn remove_and_add_eu(cluster: &mut Installed) {
     drop(cluster.cli(&["region", "remove", EU, "--yes"]).await.done());

@@ -3,6 +3,7 @@
 //! The operator's command opens the backup and seals each material to this Region, as another Region would. A Region
 //! that restores itself has opened the material already.
 
+mod handover;
 mod shared;
 
 pub use shared::RestoredItem;
@@ -81,9 +82,20 @@ impl Service {
 }
 
 impl Restore<'_> {
-    /// Returns what is left to do for a key.
-    #[must_use]
-    pub fn plan(&self, offered: &OfferedKey<'_>) -> KeyPlan {
+    /// Returns what is left to do for a key. If no step is left, it asks the Regions that must have stored the material.
+    pub async fn plan(&self, offered: &OfferedKey<'_>) -> KeyPlan {
+        let mut plan = self.plan_steps(offered);
+        if plan.step.is_none() && plan.report.obstacle.is_none() {
+            plan.report.obstacle = self.await_handover(offered).await;
+        }
+        plan
+    }
+
+    fn plan_steps(&self, offered: &OfferedKey<'_>) -> KeyPlan {
+        self.with_present(offered, |offer, present| self.restorer.plan(offer, present))
+    }
+
+    fn with_present<T>(&self, offered: &OfferedKey<'_>, read: impl FnOnce(&Offer<'_>, &Present<'_>) -> T) -> T {
         let offer = Offer { key: &offered.key, grants_after: offered.grants_after, consent: offered.consent };
         let (published, now) = (self.service.published(), self.service.now());
         let in_principals_file = &|arn: &str| published.file_names().has(arn);
@@ -95,7 +107,7 @@ impl Restore<'_> {
                 let mut keys = entry.flat_map(|it| it.former_signing_keys.iter().chain([&it.signing_public_key]));
                 keys.any(|key| SigningPublicKey::from_bytes(key).is_ok_and(|key| key.verify(bytes, signature)))
             };
-            self.restorer.plan(&offer, &Present { regional, control, now, in_principals_file, has_signed, is_revoked })
+            read(&offer, &Present { regional, control, now, in_principals_file, has_signed, is_revoked })
         })
     }
 
@@ -144,7 +156,7 @@ impl Restore<'_> {
     /// # Errors
     /// Returns a [`KmsError`] if a log fails, or the request lacks material. Some of the key may have returned then.
     pub async fn restore(&self, details: &AuditDetails, offered: &OfferedKey<'_>) -> Result<KeyReport, KmsError> {
-        let KeyPlan { mut report, mut step } = self.plan(offered);
+        let KeyPlan { mut report, mut step } = self.plan_steps(offered);
         let mut opened = BTreeMap::new();
         for _ in 0..STEPS_MAX {
             // Also after the last step: the consent to a removal may have been checked before that step was committed.
@@ -152,7 +164,12 @@ impl Restore<'_> {
                 let obstacle = Some(Obstacle::Refused(RegionalLogError::Leaving.to_string()));
                 return Ok(KeyReport { obstacle, ..report });
             }
-            let Some(next) = step else { return Ok(report) };
+            let Some(next) = step else {
+                if report.obstacle.is_none() {
+                    report.obstacle = self.await_handover(offered).await;
+                }
+                return Ok(report);
+            };
             let materials = match &offered.materials {
                 Materials::Opened(all) => *all,
                 Materials::Sealed(boxes) => {
@@ -167,7 +184,7 @@ impl Restore<'_> {
             }
             report.is_changed = true;
 
-            let left = self.plan(offered);
+            let left = self.plan_steps(offered);
             (report.obstacle, report.lacks_material) = (left.report.obstacle, left.report.lacks_material);
             report.imports_left_out = left.report.imports_left_out;
             step = left.step;

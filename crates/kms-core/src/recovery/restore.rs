@@ -2,6 +2,7 @@
 //!
 //! [`Source::batches`] gives the order. [`Restorer::plan`] compares one key with the two states and returns the next step.
 //! The caller takes the step and plans again until none is left, so an interrupted restore continues where it stopped.
+//! It then asks other Regions about the [`Restorer::handover`].
 //!
 //! The Region's own rows get their [merge](crate::recovery::merge) with the source. A key set gets the versions that it lacks, and
 //! later settings.
@@ -9,6 +10,7 @@
 mod addition;
 mod departure;
 mod diverged;
+mod handover;
 mod imports;
 mod key_set;
 mod own_keys;
@@ -22,6 +24,7 @@ mod step;
 pub use super::legacy::{Answer, Preference, ReplicaName, Stamping};
 pub(crate) use addition::{Addition, Offered};
 pub use diverged::LostChanges;
+pub use handover::Handover;
 pub use own_keys::OwnKeys;
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};

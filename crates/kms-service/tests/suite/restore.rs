@@ -1,5 +1,6 @@
 //! Backups, and keys that return from them into a Region with an empty store.
 
+mod handover;
 mod key_sets;
 mod vouchers;
 
@@ -93,7 +94,7 @@ async fn restore(cluster: &Cluster, terms: &Terms, key: &SealedKey) -> Result<Ke
 
 async fn restore_at(cluster: &Cluster, at: &str, terms: &Terms, key: &SealedKey) -> Result<KeyReport, KmsError> {
     let restore = cluster.at(at).restore_from(terms.clone());
-    let plan = restore.plan(key);
+    let plan = restore.plan(key).await;
     let restored = restore.restore(&AuditDetails::default(), key).await?;
     assert_eq!(KeyReport { is_changed: plan.step.is_some(), ..plan.report }, restored, "the plan says what is done");
     Ok(restored)

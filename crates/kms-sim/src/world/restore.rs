@@ -7,8 +7,9 @@ use super::{Keyring, Request, World};
 use crate::steps::Boxes as _;
 use kms_core::control::ControlBody;
 use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::copies::StoredKey;
 use kms_core::recovery::restore::{
-    Action, Batch, Consent, Fate, KeyPlan, Obstacle, Offer, Present, Restorer, Stamping, Terms,
+    Action, Batch, Consent, Fate, Handover, KeyPlan, Obstacle, Offer, Present, Restorer, Stamping, Terms,
 };
 use kms_core::regional::{Removal, Stamp};
 use kms_types::{GrantId, KeyId};
@@ -179,7 +180,11 @@ impl World {
         let now = self.stamp_time(at, self.wall(at));
         let present =
             Present { regional, control, now, in_principals_file: &|_| false, has_signed, is_revoked: &|_| false };
-        let KeyPlan { report, step } = restorer.plan(offer, &present);
+        let KeyPlan { mut report, step } = restorer.plan(offer, &present);
+        if step.is_none() && report.obstacle.is_none() {
+            let handover = restorer.handover(offer, &present);
+            report.obstacle = handover.and_then(|handover| self.ask_holders(at, report.key_id, handover));
+        }
         self.trace(|world| format!("{}: restore of {:?}: {report:?}", world.sites[at].region, signed.origin.taken_at));
         let Some(step) = step.filter(|_| steps < STEPS_MAX) else {
             let is_complete = report.obstacle.is_none() && steps < STEPS_MAX;
@@ -201,6 +206,19 @@ impl World {
             Ok(Action::Reconcile) | Err(()) => self.step(at, &report.key_id),
         };
         true
+    }
+
+    /// Asks the holders that a Region reaches which versions their stores have.
+    fn ask_holders(&self, at: usize, key_id: KeyId, mut handover: Handover) -> Option<Obstacle> {
+        let holders: Vec<usize> = handover.holders().iter().filter_map(|holder| self.site(holder)).collect();
+        for holder in holders {
+            if self.reaches(at, holder)
+                && let Some(record) = self.sites[holder].disk.regional.key(&key_id)
+            {
+                handover.confirm(&StoredKey::of(record).materials);
+            }
+        }
+        handover.obstacle()
     }
 
     /// Follows the advice to replicate a key to the Region of a backup. Its owner enables it for that, and imports

@@ -34,6 +34,12 @@ pub enum Obstacle {
     /// Only a holder can get the material.
     #[error("only a replica can take its material: replicate the key to this Region, then repeat the restore")]
     NotHeld,
+    /// The source may have the last copy of a version, because none of these holders has confirmed that it has stored it.
+    #[error(
+        "the backup may have the last copy of its material, because no Region that holds the key has confirmed that it has \
+         stored it: keep the backup, and repeat the restore when {0} is healthy"
+    )]
+    NotStored(String),
     /// The existing key and the backup are of different kinds, or share no material and the backup has no vouchers.
     #[error("the existing key has other material than the backup, and nothing shows that they are the same key")]
     OtherKey,

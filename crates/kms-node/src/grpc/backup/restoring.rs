@@ -49,8 +49,9 @@ pub(super) async fn plan(
     }
 
     let restore = handles.service.restore_from(terms);
-    let keys =
-        keys.iter().map(|sealed| restore.plan(sealed)).map(|plan| messages::key(plan.report, plan.step.is_some()));
+    // Together, so that a silent Region costs one deadline.
+    let plans = futures::future::join_all(keys.iter().map(|sealed| restore.plan(sealed))).await;
+    let keys = plans.into_iter().map(|plan| messages::key(plan.report, plan.step.is_some()));
     let shared = shared.iter().flat_map(|part| restore.plan_shared(part));
     Ok(withheld.report(messages::response(
         keys.collect(),

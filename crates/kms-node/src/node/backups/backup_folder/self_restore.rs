@@ -7,7 +7,7 @@ use crate::signatures::region_keys;
 use kms_audit::{ServiceEvent, Signature, SigningKeyId, Verifier as _};
 use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
-use kms_core::recovery::restore::{Batch, Consent, Fate, KeyReport, SharedFate, Stamping, Terms};
+use kms_core::recovery::restore::{Batch, Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
 use kms_proto::backup_codec::{BackupHeader, signed_bytes};
 use kms_service::{AuditDetails, Materials, OfferedKey, RestoredItem};
 use kms_types::KeyId;
@@ -149,7 +149,8 @@ impl Pass<'_> {
                         let report = report?;
                         let is_alive = !backup.source.has_destroyed(&offered.key);
                         outcome.has_skipped_key |= is_alive && matches!(report.fate, Fate::Left | Fate::NoMaterial);
-                        if report.fate != Fate::Left || is_alive {
+                        let is_unstored = matches!(report.obstacle, Some(Obstacle::NotStored(_)));
+                        if report.fate != Fate::Left || is_alive || is_unstored {
                             outcome.add_key(&report);
                         }
                     }
