@@ -24,12 +24,14 @@ FROM tools AS files
 WORKDIR /image
 COPY LICENSE usr/share/doc/meridian/
 # `kubectl cp` needs tar. sleep keeps a pod alive whose node cannot start.
+# The packages' copyright files refer to the texts in common-licenses.
 # The capability is only permitted, so the program also starts in a container without it.
 RUN programs="/usr/bin/meridian /bin/tar /bin/sleep" \
     && cp --parents --dereference $programs $(ldd $programs | grep -o '/[^ ]*\.so[^ ]*' | sort -u) \
         /etc/ssl/certs/ca-certificates.crt /etc/os-release /usr/share/doc/meridian/THIRD-PARTY-LICENSES . \
     && for package in ca-certificates coreutils libacl1 libc6 libgcc-s1 libpcre2-8-0 libselinux1 tar; do \
         cp --parents --dereference /usr/share/doc/$package/copyright . || exit; done \
+    && cp --parents --recursive /usr/share/common-licenses . \
     && setcap cap_ipc_lock=p usr/bin/meridian \
     && echo 'meridian:x:65532:65532::/var/lib/meridian:/sbin/nologin' >etc/passwd \
     && echo 'meridian:x:65532:' >etc/group \

@@ -53,6 +53,8 @@ def the_image_has_the_program_and_no_shell() -> None:
     holds(attempt("docker", "run", "--rm", "--entrypoint=sh", IMAGE, "-c", "true").returncode != 0, "it has no shell")
     for program in ["tar", "sleep"]:
         call("docker", "run", "--rm", "--network=none", *HARDENED, f"--entrypoint={program}", IMAGE, "--version")
+    licences = [f"/usr/share/common-licenses/{name}" for name in ["GPL-2", "GPL-3", "LGPL-2.1"]]
+    call("docker", "run", "--rm", "--network=none", *HARDENED, "--entrypoint=tar", IMAGE, "-cf/dev/null", *licences)
     if PREBUILT:
         print("        commit and function names NOT checked: the program is prebuilt")
         return
