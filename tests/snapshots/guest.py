@@ -107,6 +107,13 @@ def configure(cluster: Installed, slowdown: int) -> None:
         file.write_text(text.replace(f'listen = "{HOSTS[US]}', 'listen = "0.0.0.0'))
 
 
+def accept_folders_beside_the_data(cluster: Installed) -> None:
+    """An imitated share is on the file system of the data, which `status` would report."""
+    for region in cluster.hosts:
+        file = cluster.directory / region / "node.toml"
+        file.write_text(file.read_text().replace("[backup]\n", "[backup]\nrequired = false\n"))
+
+
 @contextmanager
 def running(binary: str, regions: int, slowdown: int = SLOWDOWN, *, on_nfs: bool = False) -> Iterator[Guest]:
     """Runs a cluster of so many Regions. A failure gets the guest's backup files and its log."""
@@ -129,6 +136,7 @@ def running(binary: str, regions: int, slowdown: int = SLOWDOWN, *, on_nfs: bool
                     machine.boot(binary, [cluster.directory / US, folder], ["nfsv4"])
                     server.mount(machine, folder)
                 else:
+                    accept_folders_beside_the_data(cluster)
                     cluster.configure(US, f'[backup]\nfull_interval = "{FULL_INTERVAL_SECONDS}s"')
                     machine.boot(binary, [cluster.directory / US, folder], [])
                 cluster.launch(*(region for region in hosts if region != US))
