@@ -214,6 +214,14 @@ def the_folder_goes_back(site: Site) -> None:
     holds(contents(OBJECTS) == before | others, "an empty folder has changed the bucket")
 
 
+def check_that_the_script_ignores_meridians_ca(cluster: Installed) -> None:
+    """Debian's rclone fails with this variable, which several pages advise."""
+    rclone = shutil.which(os.environ.get("MERIDIAN_RCLONE", "rclone"))
+    variables = [f"PATH={Path(rclone).parent}:{os.environ['PATH']}", f"AWS_CA_BUNDLE={cluster.authority}"]
+    done = attempt("env", *variables, "RCLONE_CONFIG=rclone.conf", SCRIPT, ARCHIVE, f"bucket:{ARCHIVE}")
+    equal(done.returncode, 0, done.stderr)
+
+
 def run(binary: Path, _prefix: Path) -> None:
     check_that_unit_chart_and_page_agree()
 
@@ -243,6 +251,7 @@ def run(binary: Path, _prefix: Path) -> None:
         (BACKUPS / "unfinished.backup.part-00ff00ff00ff").touch()
         page.follow("Copy backups and archives to a bucket")
         equal(list(Path("s3").rglob("unfinished*")), [], "unfinished files in the bucket")
+        check_that_the_script_ignores_meridians_ca(cluster)
 
         # The second piece changes the archive's notes.
         cluster.run("audit", "archive", "--to", str(ARCHIVE), "--keep-days", "0")
