@@ -2,7 +2,7 @@
 
 use crate::fault_tolerance::{Change, MayLose};
 use crate::members::{self, Member, MemberList, Supervision};
-use crate::{Client, ClientError, ErrorKind, Result, Role, copies, serialise};
+use crate::{Client, ClientError, ErrorKind, Majority, Result, Role, copies, replace, serialise};
 use kms_core::orders::{self, Obstacle, Order};
 use kms_proto::cluster::v1::{AddMemberRequest, ReplaceMemberRequest};
 use kms_types::{Partition, RegionName};
@@ -83,9 +83,12 @@ pub fn plan(members: &MemberList, region: &RegionName, asked: Asked<'_>) -> Resu
 pub async fn apply(client: &Client, plan: &Plan, node_id: u64, address: String) -> Result<()> {
     let (region, through) = (&plan.region, &plan.members.answered_by);
     let request = AddMemberRequest { region: region.to_string(), node_id, address, witness: plan.witness };
-    let mut service = client.members(through)?;
     let Some(former) = &plan.replaces else {
-        return client.change(through, service.add_member(request)).await.map(drop);
+        let majority = Majority::starting_at(client, through.clone(), client.regions_except(Some(region)));
+        let request = &request;
+        let add =
+            |asked| async move { client.change(&asked, client.members(&asked)?.add_member(request.clone())).await };
+        return majority.change(add).await.map(drop);
     };
     let loss = copies::loss_of_disk(client, through, region, false).await?;
     if loss.as_ref().is_some_and(|loss| loss.lost_count() > 0) {
@@ -93,7 +96,7 @@ pub async fn apply(client: &Client, plan: &Plan, node_id: u64, address: String) 
     }
     let loss_hash = loss.map(|loss| loss.hash).unwrap_or_default();
     let request = ReplaceMemberRequest { node_id: former.node_id, by: Some(request), loss_hash, new_root_key: false };
-    client.change(through, service.replace_member(request)).await.map(drop)
+    replace::send(client, through, region, &request).await
 }
 
 /// Waits until the node votes and its Region can get keys. `client` should know the node's address, so that it can

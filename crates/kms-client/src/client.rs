@@ -5,6 +5,8 @@ mod discovery;
 mod services;
 mod statuses;
 
+pub(crate) use statuses::wait_for_silent;
+
 use crate::{ClientError, Cluster, ErrorKind, Event, Result};
 use connections::Connections;
 use futures::future::{Either, select};

@@ -1,12 +1,11 @@
 //! Disables a key in all its Regions, also in those that are down.
 
 use crate::keys::{self, Description};
-use crate::{Client, ClientError, ErrorKind, Event, Result, Role};
+use crate::{Client, ClientError, ErrorKind, Event, Majority, Result, Role};
 use kms_core::control::FormatLevel;
 use kms_proto::cluster::v1::{DisableEverywhereRequest, DisableEverywhereResponse};
 use kms_types::RegionName;
 use serde::Serialize;
-use std::cmp::Reverse;
 
 /// What an operator can do while the control log accepts no order.
 const FALLBACK: &str = "Until then, run `aws kms disable-key` in each Region that answers";
@@ -18,8 +17,8 @@ pub struct Plan {
     pub key_id: String,
     /// The Regions that hold it.
     pub regions: Vec<String>,
-    /// The Regions that can take the request, the best one first.
-    through: Vec<RegionName>,
+    /// The Region of a single-Region key, which needs no majority.
+    only_region: Option<RegionName>,
 }
 
 /// An order that is in force.
@@ -54,14 +53,9 @@ pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
         statuses.iter().filter(|(_, answer)| answer.is_err()).map(|(region, _)| region.to_string()).collect();
     let mut living: Vec<_> = statuses.into_iter().filter_map(|(region, answer)| Some((region, answer.ok()?))).collect();
     living.retain(|(_, status)| status.role != Role::Witness);
-    // A Region that is cut off would use up the whole deadline of a proposal.
-    living.sort_by_key(|(_, status)| {
-        let reached = status.peers.iter().filter(|peer| peer.reachable).count();
-        Reverse((status.group_epoch, reached, status.applied_index))
-    });
-    let through: Vec<_> = living.iter().map(|(region, _)| region.clone()).collect();
+    let asked: Vec<_> = living.iter().map(|(region, _)| region.clone()).collect();
 
-    let described = find(client, &through, key).await?;
+    let described = find(client, &asked, key).await?;
     let key_id = described.key.key_id;
     if keys::is_alias(key) && !silent.is_empty() {
         client.report(Event::Setback(ClientError::unavailable(format!(
@@ -74,7 +68,7 @@ pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
         return Ok(Plan {
             key_id,
             regions: vec![described.answered_by.to_string()],
-            through: vec![described.answered_by],
+            only_region: Some(described.answered_by),
         });
     }
 
@@ -84,7 +78,8 @@ pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
             "upgrade every Region and run `meridian upgrade finish` first. {FALLBACK}"
         )));
     }
-    Ok(Plan { key_id, regions: described.holders.into_iter().map(|holder| holder.region).collect(), through })
+    let regions = described.holders.into_iter().map(|holder| holder.region).collect();
+    Ok(Plan { key_id, regions, only_region: None })
 }
 
 /// Gives the order, and waits for the Regions' confirmations. It can be repeated.
@@ -92,24 +87,26 @@ pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
 /// # Errors
 /// Fails when the operator lacks the permission, or no Region reaches a majority. The order may still take effect then.
 pub async fn apply(client: &Client, plan: &Plan) -> Result<Done> {
-    let mut failure = None;
-    for region in &plan.through {
-        if let Some(error) = failure.take() {
-            client.report(Event::Setback(error));
-        }
-        let request = DisableEverywhereRequest { key_id: plan.key_id.clone() };
-        match client.change(region, client.failover(region)?.disable_everywhere(request)).await {
-            Ok(answer) => return Ok(Done::of(plan, answer)),
-            Err(error) if error.is_refusal() => return Err(error),
-            Err(error) => failure = Some(error),
-        }
+    match give_order(client, plan).await {
+        Ok(answer) => Ok(Done::of(plan, answer)),
+        Err(error) if error.is_refusal() => Err(error),
+        Err(cause) => Err(ClientError::unavailable(format!(
+            "the key may still be enabled in {} ({cause}). Repeat the command when a majority answers. {FALLBACK}",
+            plan.regions.join(", ")
+        ))),
     }
+}
 
-    let cause = failure.map_or_else(|| "only witnesses answer".to_owned(), |error| error.to_string());
-    let regions = plan.regions.join(", ");
-    Err(ClientError::unavailable(format!(
-        "the key may still be enabled in {regions} ({cause}). Repeat the command when a majority answers. {FALLBACK}"
-    )))
+async fn give_order(client: &Client, plan: &Plan) -> Result<DisableEverywhereResponse> {
+    let majority = match &plan.only_region {
+        Some(region) => Majority::only_through(client, region.clone()),
+        None => Majority::find(client).await?,
+    };
+    let disable = |region| async move {
+        let request = DisableEverywhereRequest { key_id: plan.key_id.clone() };
+        client.change(&region, client.failover(&region)?.disable_everywhere(request)).await
+    };
+    majority.change(disable).await
 }
 
 /// Describes the key. Each Region has its own aliases, so all that know the name must mean the same key.
@@ -126,7 +123,8 @@ async fn find(client: &Client, regions: &[RegionName], key: &str) -> Result<Desc
         let message = format!("{key} names different keys ({}); name the key by its ID", targets.join(", "));
         return Err(ClientError::new(ErrorKind::InvalidArgument, message));
     }
-    Ok(first.clone())
+    // A Region that is cut off may lack a replica.
+    Ok(found.iter().max_by_key(|one| one.applied_index).unwrap_or(first).clone())
 }
 
 impl Plan {

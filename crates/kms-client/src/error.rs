@@ -28,12 +28,14 @@ pub struct ClientError {
     kind: ErrorKind,
     message: String,
     is_handshake: bool,
+    /// Whether the Region has answered that it is busy, or that another change came first.
+    is_declined: bool,
 }
 
 impl ClientError {
     /// Creates an error of this kind.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), is_handshake: false }
+        Self { kind, message: message.into(), is_handshake: false, is_declined: false }
     }
 
     /// Converts the gRPC status with which a call to a Region has ended.
@@ -61,7 +63,8 @@ impl ClientError {
         let reason = source.map_or_else(|| status.message().to_owned(), with_causes);
         // HTTP/2 passes on only the text of rustls's error.
         let is_handshake = ["invalid peer certificate", "received fatal alert"].iter().any(|it| reason.contains(it));
-        Self { kind, message: format!("Region {region}: {code}{reason}"), is_handshake }
+        let is_declined = source.is_none() && matches!(status.code(), Code::ResourceExhausted | Code::Aborted);
+        Self { kind, message: format!("Region {region}: {code}{reason}"), is_handshake, is_declined }
     }
 
     /// Returns the kind of the error.
@@ -88,6 +91,16 @@ impl ClientError {
     #[must_use]
     pub fn or_more_telling(self, other: Self) -> Self {
         if other.is_unavailable() && !self.is_unavailable() { self } else { other }
+    }
+
+    /// Returns whether a change that has ended with this error may have taken effect.
+    pub(crate) const fn has_unknown_outcome(&self) -> bool {
+        self.is_unavailable() && !self.is_declined
+    }
+
+    /// Puts a text before the message.
+    pub(crate) fn after(self, text: &str) -> Self {
+        Self { message: format!("{text}: {}", self.message), ..self }
     }
 
     pub(crate) fn failed(message: impl Into<String>) -> Self {

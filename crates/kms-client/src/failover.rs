@@ -8,7 +8,7 @@ mod staying;
 pub use staying::Staying;
 
 use crate::promote::{Move, STARTS_DELETION};
-use crate::{Client, ClientError, ErrorKind, Event, Result, paging, text};
+use crate::{Client, ClientError, ErrorKind, Event, Result, majority, paging, text};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kms_core::control::{FormatLevel, KEYS_PER_COMMAND_MAX};
 use kms_proto::cluster::v1::{PlanPromotionsRequest, PlanPromotionsResponse, PlannedPromotion, PromoteKeysRequest};
@@ -86,7 +86,17 @@ pub async fn plan_departure(client: &Client, from: &RegionName, to: Option<&Regi
         return Err(ClientError::failed(format!("the keys cannot move from {from} to {from}")));
     }
     let candidates = to.map_or_else(|| client.regions_except(Some(from)), |to| vec![to.clone()]);
-    let answers = futures::future::join_all(candidates.iter().map(|region| view(client, region, from.as_str()))).await;
+    // A candidate that is frozen or cut off must not hold up the plan.
+    let confirmations = match candidates.as_slice() {
+        [only] => vec![(only.clone(), Ok(()))],
+        several => majority::confirm_each(client, several).await,
+    };
+    let views = confirmations.into_iter().map(|(region, confirmed)| async move {
+        confirmed?;
+        view(client, &region, from.as_str()).await
+    });
+    let answers = futures::future::join_all(views).await;
+
     let (mut views, mut failures) = (Vec::new(), BTreeMap::new());
     for (region, answer) in candidates.iter().zip(answers) {
         match answer {

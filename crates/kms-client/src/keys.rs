@@ -18,9 +18,9 @@ pub use description::{Description, Holder, KeySummary, Material, Rotation};
 pub use survey::Silent;
 
 use crate::status::RegionStatus;
-use crate::{Client, ClientError, Result, Role, paging, serialise};
+use crate::{Client, ClientError, Majority, Result, Role, paging, serialise};
 use futures::{Stream, TryStreamExt as _};
-use kms_proto::cluster::v1::{DescribeKeyRequest, ListKeysRequest, SyncRequest};
+use kms_proto::cluster::v1::{DescribeKeyRequest, ListKeysRequest};
 use kms_types::RegionName;
 use serde::Serialize;
 
@@ -135,12 +135,12 @@ pub async fn describe_in(client: &Client, region: &RegionName, key: &str) -> Res
     Description::of(region, client.ask(region, client.operator(region)?.describe_key(request)).await?)
 }
 
-/// Describes a key again, after its Region has applied every committed change. Fails without a majority.
+/// Describes a multi-Region key again, in a Region that has applied every committed change. Fails without a majority.
 pub(crate) async fn confirmed(client: &Client, seen: &Description) -> Result<Description> {
-    let (region, key_id) = (&seen.answered_by, &seen.key.key_id);
-    let synced = client.ask(region, client.operator(region)?.sync(SyncRequest::default())).await;
-    synced.map_err(|cause| ClientError::unavailable(format!("the present state of {key_id} is unknown: {cause}")))?;
-    describe_in(client, region, key_id).await
+    let key_id = &seen.key.key_id;
+    let unknown = |cause: ClientError| cause.after(&format!("the present state of {key_id} is unknown"));
+    let majority = Majority::find(client).await.map_err(unknown)?;
+    describe_in(client, &majority.region(), key_id).await
 }
 
 /// Returns whether a key is named by an alias or by the ARN of one.

@@ -35,6 +35,7 @@ pub mod watch;
 mod client;
 mod error;
 mod event;
+mod majority;
 #[cfg(test)]
 mod send_check;
 mod serialise;
@@ -44,4 +45,5 @@ pub use client::{Answer, Client};
 pub use cluster::Cluster;
 pub use error::{ClientError, ErrorKind, Result};
 pub use event::Event;
+pub use majority::Majority;
 pub use states::{Doubt, FolderState, HolderState, RaftRole, Role, Standing};

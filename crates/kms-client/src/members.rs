@@ -77,7 +77,7 @@ pub struct Member {
     pub primary_keys: u64,
 }
 
-/// Returns the members as the first Region that answers knows them.
+/// Returns the members as the Region with the newest state knows them.
 ///
 /// # Errors
 /// Fails when no Region answers.

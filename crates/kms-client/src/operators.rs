@@ -1,8 +1,8 @@
 //! Lists, creates and revokes operators, and revokes certificates. Every change can be repeated.
 
-use crate::{Client, ClientError, Result, Role, text};
+use crate::{Client, ClientError, Majority, Result, text};
 use kms_proto::cluster::v1 as pb;
-use kms_types::{OperatorName, RegionName, Rights, SerialNumber};
+use kms_types::{OperatorName, Rights, SerialNumber};
 use serde::Serialize;
 use tonic::{Code, Response};
 
@@ -44,7 +44,7 @@ pub struct Revocation {
 /// # Errors
 /// Fails when no Region answers.
 pub async fn list(client: &Client) -> Result<Listing> {
-    let region = newest(client).await?;
+    let region = client.newest().await?;
     let listed = client.ask(&region, client.operators(&region)?.list_operators(pb::ListOperatorsRequest {})).await?;
     let operators = listed.operators.into_iter().map(|it| Operator {
         name: it.name,
@@ -72,9 +72,15 @@ pub async fn is_administrator(client: &Client) -> bool {
 /// # Errors
 /// Fails when the name has other rights or is revoked, or no majority answers.
 pub async fn create(client: &Client, name: &OperatorName, rights: Rights) -> Result<()> {
-    let (region, request) =
-        (newest(client).await?, pb::CreateOperatorRequest { name: name.to_string(), rights: rights.to_string() });
-    client.change(&region, client.operators(&region)?.create_operator(request)).await.map(drop)
+    create_through(client, &Majority::find(client).await?, name, rights).await
+}
+
+async fn create_through(client: &Client, majority: &Majority, name: &OperatorName, rights: Rights) -> Result<()> {
+    let create = |region| async move {
+        let request = pb::CreateOperatorRequest { name: name.to_string(), rights: rights.to_string() };
+        client.change(&region, client.operators(&region)?.create_operator(request)).await
+    };
+    majority.change(create).await.map(drop)
 }
 
 /// Revokes every certificate of an operator, permanently, and returns whether the operator was listed.
@@ -84,21 +90,26 @@ pub async fn create(client: &Client, name: &OperatorName, rights: Rights) -> Res
 /// # Errors
 /// Fails for the last administrator, or when no majority answers.
 pub async fn revoke(client: &Client, name: &OperatorName) -> Result<bool> {
-    let (region, request) = (newest(client).await?, pb::RevokeOperatorRequest { name: name.to_string() });
-    let mut service = client.operators(&region)?;
-    let revoke_if_listed = async {
-        match service.revoke_operator(request.clone()).await {
-            Err(status) if status.code() == Code::NotFound => Ok(Response::new(false)),
-            answer => answer.map(|_| Response::new(true)),
-        }
+    let majority = Majority::find(client).await?;
+    let revoke_if_listed = |region| async move {
+        let mut service = client.operators(&region)?;
+        let call = async {
+            match service.revoke_operator(pb::RevokeOperatorRequest { name: name.to_string() }).await {
+                Err(status) if status.code() == Code::NotFound => Ok(Response::new(false)),
+                answer => answer.map(|_| Response::new(true)),
+            }
+        };
+        client.change(&region, call).await
     };
-    if client.change(&region, revoke_if_listed).await? {
+    if majority.change(revoke_if_listed).await? {
         return Ok(true);
     }
 
     // The control log revokes only listed names. The entry gives no access, because that needs a certificate.
-    create(client, name, Rights::Read).await?;
-    client.change(&region, service.revoke_operator(request)).await?;
+    create_through(client, &majority, name, Rights::Read).await?;
+    if !majority.change(revoke_if_listed).await? {
+        return Err(ClientError::failed(format!("{name} could not be listed, so it is not revoked")));
+    }
     Ok(false)
 }
 
@@ -107,20 +118,9 @@ pub async fn revoke(client: &Client, name: &OperatorName) -> Result<bool> {
 /// # Errors
 /// Fails for the client's own certificate, or when no majority answers.
 pub async fn revoke_certificate(client: &Client, serial: &SerialNumber) -> Result<()> {
-    let (region, request) = (newest(client).await?, pb::RevokeCertificateRequest { serial: serial.to_string() });
-    client.change(&region, client.operators(&region)?.revoke_certificate(request)).await.map(drop)
-}
-
-/// Returns the Region that has applied most. A witness is the last choice, because the control log refuses its changes.
-async fn newest(client: &Client) -> Result<RegionName> {
-    let (answered, failed): (Vec<_>, Vec<_>) =
-        client.statuses().await?.into_iter().partition(|(_, status)| status.is_ok());
-    let newest = answered
-        .into_iter()
-        .rev()
-        .max_by_key(|(_, status)| status.as_ref().ok().map(|it| (it.role != Role::Witness, it.applied_index)));
-    let failure = || failed.into_iter().filter_map(|(_, status)| status.err()).reduce(ClientError::or_more_telling);
-    newest
-        .map(|(region, _)| region)
-        .ok_or_else(|| failure().unwrap_or_else(|| ClientError::unavailable("no Region answers")))
+    let revoke = |region| async move {
+        let request = pb::RevokeCertificateRequest { serial: serial.to_string() };
+        client.change(&region, client.operators(&region)?.revoke_certificate(request)).await
+    };
+    Majority::find(client).await?.change(revoke).await.map(drop)
 }

@@ -1,6 +1,6 @@
 //! Moves the primary Region of multi-Region keys, also while the present one is down.
 
-use crate::{Client, ClientError, ErrorKind, Event, Result, failover, keys};
+use crate::{Client, ClientError, ErrorKind, Event, Majority, Result, failover, keys};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kms_proto::cluster::v1::DescribeKeyRequest;
 use kms_proto::kms::v1::{PromoteRequest, PromoteResponse, PromoteResult};
@@ -225,7 +225,7 @@ pub(crate) const STARTS_DELETION: &str = "if its deletion is scheduled there, th
 
 /// Finds a Region that answers and the key that is meant, and plans or promotes there.
 async fn begin(client: &Client, key: &str, to: &RegionName, is_unreviewed: bool) -> Result<Outcome> {
-    // Any Region can promote. The target is asked first; if it does not answer, another Region gives the reason.
+    // Any Region can promote. The target is asked first, and without a confirmation, which would delay every failover.
     let route = Route { through: client.living(to).await?, ..Route::direct(key, to) };
     match route.begin(client, is_unreviewed).await {
         // A Region before version 0.4 neither asks the others for an alias, nor answers such a question.
@@ -288,15 +288,20 @@ impl Route {
         Self { key: key.to_owned(), to: to.clone(), through: to.clone() }
     }
 
+    /// Plans or promotes. If the Region reaches no majority, another one promotes or gives the reason.
     async fn begin(&self, client: &Client, is_unreviewed: bool) -> Result<Outcome> {
+        let majority = Majority::starting_at(client, self.through.clone(), client.regions_except(None));
         if is_unreviewed {
-            match self.unreviewed(client).await {
+            let promote = |through| async move { Self { through, ..self.clone() }.unreviewed(client).await };
+            match majority.change(promote).await {
                 // The plan shows why it was refused.
                 Err(refused) if refused.kind() == ErrorKind::Failed => {}
                 outcome => return outcome,
             }
         }
-        self.plan(client).await.map(Outcome::Planned)
+
+        let plan = |through| async move { Self { through, ..self.clone() }.plan(client).await };
+        majority.ask(plan).await.map(Outcome::Planned)
     }
 
     async fn plan(&self, client: &Client) -> Result<Plan> {

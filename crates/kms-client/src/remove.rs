@@ -6,8 +6,8 @@ pub use plan::{LostMaterial, Plan};
 
 use crate::copies::{self, PlannedLoss};
 use crate::fault_tolerance::{Change, MayLose};
-use crate::members::{Member, Progress, Reader, Supervision, no_member};
-use crate::{Client, ClientError, ErrorKind, Result, Standing, promote};
+use crate::members::{self, Member, Progress, Reader, Supervision, no_member};
+use crate::{Client, ClientError, ErrorKind, Majority, Result, Standing, promote};
 use kms_proto::cluster::v1::{
     AwaitDestructionRequest, AwaitDestructionResponse, Departure, RemoveMemberRequest, StatusRequest,
 };
@@ -82,13 +82,13 @@ pub struct Removed {
 /// Plans the removal of a Region. Its primaries move to `to` where that Region can take them. Changes nothing.
 ///
 /// # Errors
-/// Fails when the Region never was a member, or no other Region answers.
+/// Fails when the Region never was a member, or no other Region reaches a majority.
 pub async fn plan(client: &Client, region: &RegionName, to: Option<&RegionName>) -> Result<Finding> {
     if to == Some(region) {
         let text = "--to must name another Region than the one that is removed";
         return Err(ClientError::new(ErrorKind::InvalidArgument, text));
     }
-    let members = Reader::new(client, Some(region)).ask_for_plan().await?;
+    let members = members::confirmed(client, region).await?;
     // The newest node of the Region.
     let member = members.members.iter().rfind(|member| member.region == region.as_str());
     let member = member.ok_or_else(|| no_member(region))?;
@@ -115,12 +115,16 @@ pub async fn apply(client: &Client, plan: &Plan, loss: Loss) -> Result<Removal> 
     let (target, to) = (&plan.target, plan.to.as_deref());
     // The node may end immediately after the removal, so it is asked for its report first.
     let removal = Removal { plan: Some(plan.clone()), ..resume(client, target.clone()).await };
-    let (mut service, mut now) = (client.members(&target.through)?, plan.planned.clone());
+    let majority = Majority::starting_at(client, target.through.clone(), client.regions_except(Some(&target.region)));
+    let mut now = plan.planned.clone();
     for round in 1.. {
         promote::apply_all(client, plan::moves(&target.region, &now, to)).await?;
         let (node_id, lose_keys) = (target.member.node_id, loss == Loss::AsPlanned);
-        let request = RemoveMemberRequest { node_id, lose_keys, loss_hash: now.hash.clone() };
-        let Err(refused) = client.change(&target.through, service.remove_member(request)).await else { break };
+        let request = &RemoveMemberRequest { node_id, lose_keys, loss_hash: now.hash.clone() };
+        let remove = |region| async move {
+            client.change(&region, client.members(&region)?.remove_member(request.clone())).await
+        };
+        let Err(refused) = majority.change(remove).await else { break };
         if refused.is_unavailable() || round == ROUNDS_MAX {
             return Err(refused);
         }
@@ -154,7 +158,7 @@ impl Removal {
         let mut reader = Reader::new(client, Some(&region)).starting_at(&through);
         let mut progress = Progress::new(supervision);
         loop {
-            let text = match reader.ask().await {
+            let text = match reader.poll().await {
                 Ok(members) => members.node(member.node_id).and_then(missing),
                 Err(error) => Some(error.to_string()),
             };

@@ -3,7 +3,7 @@
 use crate::copies::{self, PlannedLoss};
 use crate::fault_tolerance::{Change, MayLose};
 use crate::members::{self, Member, MemberList, Progress, Reader, Supervision};
-use crate::{Client, Result, Role, serialise};
+use crate::{Client, Majority, Result, Role, serialise};
 use kms_core::orders::{self, Order};
 use kms_proto::cluster::v1::{AddMemberRequest, ReplaceMemberRequest};
 use kms_types::RegionName;
@@ -144,7 +144,20 @@ async fn exchange(client: &Client, plan: &Plan, loss_hash: &str) -> Result<()> {
         loss_hash: loss_hash.to_owned(),
         new_root_key,
     };
-    client.change(&plan.through, client.members(&plan.through)?.replace_member(request)).await.map(drop)
+    send(client, &plan.through, &region, &request).await
+}
+
+/// Sends the replacement of a node of `region`, first to the Region that has planned it.
+pub(crate) async fn send(
+    client: &Client,
+    through: &RegionName,
+    region: &RegionName,
+    request: &ReplaceMemberRequest,
+) -> Result<()> {
+    let majority = Majority::starting_at(client, through.clone(), client.regions_except(Some(region)));
+    let replace =
+        |asked| async move { client.change(&asked, client.members(&asked)?.replace_member(request.clone())).await };
+    majority.change(replace).await.map(drop)
 }
 
 /// Waits until the vote of the former node does not count any more. A supervisor must not end that node before,
@@ -156,7 +169,7 @@ pub async fn wait_for_former(client: &Client, plan: &Plan) -> Result<()> {
     let Member { region, node_id, reachable, .. } = &plan.former;
     let mut reader = Reader::new(client, Some(&plan.node.region)).starting_at(&plan.through);
     let mut progress = Progress::new(Supervision::Automatic);
-    while *reachable && reader.ask().await?.node(*node_id).is_some_and(|member| member.voter) {
+    while *reachable && reader.poll().await?.node(*node_id).is_some_and(|member| member.voter) {
         progress
             .wait(client, format!("the vote of the former node of {region} (number {node_id}) still counts"))
             .await?;

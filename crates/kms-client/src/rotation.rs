@@ -1,6 +1,6 @@
 //! Completes a rotation that waits for a missing Region.
 
-use crate::{Client, ClientError, Result, failover, keys};
+use crate::{Client, ClientError, Majority, Result, failover, keys};
 use kms_proto::cluster::v1::ActivateRotationRequest;
 use kms_types::RegionName;
 use serde::Serialize;
@@ -68,8 +68,12 @@ pub async fn plan_all(client: &Client, without: &[RegionName]) -> Result<Vec<Pla
         }
     }
     let mut plans = Vec::new();
-    let Some(other) = client.regions().find(|region| !without.contains(region)) else { return Ok(plans) };
-    let through = client.living(other).await?;
+    if waiting.is_empty() {
+        return Ok(plans);
+    }
+
+    let others = client.regions().filter(|region| !without.contains(region)).cloned().collect();
+    let through = Majority::find_among(client, others).await?.region();
     for (key_id, holders) in waiting {
         let primary_region = keys::describe_in(client, &through, &key_id).await?.key.primary_region;
         plans.push(Plan { key_id, primary_region, without_regions: holders.iter().map(ToString::to_string).collect() });

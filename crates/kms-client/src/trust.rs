@@ -1,7 +1,7 @@
 //! The key to which everything for a Region is sealed and the one with which it signs, and the confirmation of new ones.
 
 use crate::text::{non_empty, time};
-use crate::{Client, ClientError, Result, serialise};
+use crate::{Client, ClientError, Majority, Result, serialise};
 use kms_proto::cluster::v1::{
     DescribeSealingKeyRequest, DescribeSealingKeyResponse, ResealPlan, TrustSealingKeyRequest,
 };
@@ -75,7 +75,7 @@ pub struct Trusted {
     pub keys_with_unknown_copy: Vec<String>,
 }
 
-/// Returns the keys of a Region, as the first other Region that answers knows them.
+/// Returns the keys of a Region, as the other Region with the newest state knows them.
 ///
 /// # Errors
 /// Fails when no other Region answers.
@@ -119,8 +119,13 @@ pub async fn plan(client: &Client, region: &RegionName, expected: Option<&str>) 
 /// Fails when other keys wait by now, or no majority answers.
 pub async fn apply(client: &Client, plan: &Plan) -> Result<Trusted> {
     let (region, fingerprint) = (plan.region.to_string(), plan.fingerprint.clone());
-    let request = TrustSealingKeyRequest { region: region.clone(), fingerprint: fingerprint.clone() };
-    client.change(&plan.through, client.region_keys(&plan.through)?.trust_sealing_key(request)).await?;
+    let request = &TrustSealingKeyRequest { region: region.clone(), fingerprint: fingerprint.clone() };
+    let majority = Majority::starting_at(client, plan.through.clone(), client.regions_except(Some(&plan.region)));
+    let trust = |asked| async move {
+        client.change(&asked, client.region_keys(&asked)?.trust_sealing_key(request.clone())).await
+    };
+    majority.change(trust).await?;
+
     let reseal = plan.answer.reseal.clone().unwrap_or_default();
     Ok(Trusted {
         region,
@@ -191,18 +196,18 @@ impl Plan {
     }
 }
 
-/// Asks the other Regions in turn, because a stolen certificate could answer for the Region itself. For a plan, the
-/// Region that answers must know the present state of the cluster.
+/// Asks another Region, because a stolen certificate could answer for the Region itself. For a plan, the Region that
+/// answers must know the present state of the cluster.
 async fn ask(client: &Client, region: &RegionName, is_plan: bool) -> Result<(RegionName, DescribeSealingKeyResponse)> {
+    let others = client.regions_except(Some(region));
+    let through = if is_plan {
+        Majority::find_among(client, others).await?.region()
+    } else {
+        client.newest_among(&others).await?
+    };
+
     let timeout = if is_plan { client.change_timeout() } else { client.answer_timeout() };
-    let mut last = ClientError::failed("the cluster has no other Region");
-    for through in client.regions_except(Some(region)) {
-        let mut keys = client.region_keys(&through)?;
-        let request = DescribeSealingKeyRequest { region: region.to_string(), is_current: is_plan, with_loss: is_plan };
-        match client.within(&through, timeout, keys.describe_sealing_key(request)).await {
-            Ok(answer) => return Ok((through, answer)),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
+    let request = DescribeSealingKeyRequest { region: region.to_string(), is_current: is_plan, with_loss: is_plan };
+    let answer = client.within(&through, timeout, client.region_keys(&through)?.describe_sealing_key(request)).await?;
+    Ok((through, answer))
 }

@@ -6,7 +6,7 @@ use crate::steps::{Actor, DrilledKey};
 use crate::users::Users;
 use crate::{Host, Settings, api, fault, refusal, unavailable};
 use kms_client::status::StatusAnswer;
-use kms_client::{Client, ClientError, RaftRole, Role};
+use kms_client::{Client, ClientError, Majority, RaftRole, Role};
 use kms_proto::cluster::v1::UserName;
 use kms_types::RegionName;
 use std::sync::Arc;
@@ -115,25 +115,23 @@ impl Stage {
 
     /// Removes what the drill has created, as far as the cluster allows it. A Region that is down does not matter.
     pub(crate) async fn remove_users(&self) {
-        let regions = &self.load.callers.regions;
-        for called in regions {
-            let mut last = None;
-            for through in regions {
-                let call = through.target.users.delete(&called.target.user);
-                match self.operator.change(through.name(), call).await {
-                    Ok(_) => last = None,
-                    Err(failure) if failure.is_unavailable() => {
-                        last = Some(failure);
-                        continue;
-                    }
-                    // It was not created.
-                    Err(_refusal) => last = None,
+        let majority = Majority::find(&self.operator).await;
+        for called in &self.load.callers.regions {
+            let user = &called.target.user;
+            let delete = |region| async move {
+                let users = Users::in_region(&self.operator, &region)?;
+                match self.operator.change(&region, users.delete(user)).await {
+                    Err(failure) if failure.is_unavailable() => Err(failure),
+                    // A refusal means that the user does not exist.
+                    Ok(_) | Err(_) => Ok(()),
                 }
-                break;
-            }
-            if let Some(failure) = last {
-                let name = &called.target.user.name;
-                self.journal.say(&format!("meridian: the user {name} of this drill was not deleted: {failure}"));
+            };
+            let deleted = match &majority {
+                Ok(majority) => majority.change(delete).await,
+                Err(failure) => Err(failure.clone()),
+            };
+            if let Err(failure) = deleted {
+                self.journal.say(&format!("meridian: the user {} of this drill was not deleted: {failure}", user.name));
             }
         }
     }

@@ -1,13 +1,14 @@
 //! Asks Regions for their status, and so finds those that answer.
 
 use super::NOTICE_AFTER;
-use crate::status::{RegionStatus, StatusAnswer, answered, any_answered};
+use crate::status::{RegionStatus, StatusAnswer, answered, any_answered, most_telling};
 use crate::{Client, ClientError, Event, Result, Role};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kms_proto::cluster::v1::StatusRequest;
 use kms_proto::cluster::v1::cluster_client::ClusterClient;
 use kms_types::RegionName;
+use std::cmp::Reverse;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Status;
@@ -39,7 +40,7 @@ impl Client {
     }
 
     /// Returns the Region `preferred` if it answers, or another one that does. A witness is the last choice, because it
-    /// knows no keys and the control log refuses most changes from it.
+    /// knows no keys. The Region may be cut off, so a shared change needs a [`crate::Majority`] instead.
     ///
     /// # Errors
     /// Fails when no Region answers within the time that an election may take.
@@ -53,6 +54,32 @@ impl Client {
         Ok(best.map_or(preferred, |(region, _)| region).clone())
     }
 
+    /// Returns the Region that knows the newest shared state, for a question that needs no majority. A witness is the
+    /// last choice.
+    ///
+    /// # Errors
+    /// Fails when no Region answers.
+    pub async fn newest(&self) -> Result<RegionName> {
+        self.newest_among(&self.regions_except(None)).await
+    }
+
+    /// Returns [`Self::newest`] of some Regions. Of equal ones it takes the first that reaches the most peers.
+    pub(crate) async fn newest_among(&self, candidates: &[RegionName]) -> Result<RegionName> {
+        let mut answers = self.statuses_once_started(&[]).await?;
+        answers.retain(|(region, _)| candidates.contains(region));
+
+        let newest = answered(&answers).min_by_key(|(_, status)| {
+            let reached = status.peers.iter().filter(|peer| peer.reachable).count();
+            (status.role == Role::Witness, Reverse((status.group_epoch, status.applied_index, reached)))
+        });
+        match newest.map(|(region, _)| region.clone()) {
+            Some(region) => Ok(region),
+            None => {
+                Err(most_telling(answers).unwrap_or_else(|| ClientError::failed("the cluster has no other Region")))
+            }
+        }
+    }
+
     /// Returns [`Self::statuses_until`] as soon as at least one Region answers. Fails if none does within the time that
     /// a start may take.
     pub(crate) async fn statuses_once_started(&self, enough: &[RegionName]) -> Result<Vec<StatusAnswer>> {
@@ -64,7 +91,7 @@ impl Client {
                 settled => return settled,
             };
             if began.elapsed() >= timeout.min(start) {
-                return Err(ClientError::unavailable(format!("no Region of the cluster answers: {reason}")));
+                return Err(reason.after("no Region of the cluster answers"));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
@@ -116,7 +143,7 @@ impl Client {
 
 /// Returns how long silent Regions are waited for, if the slowest answer took `answered`. A short `timeout` keeps a
 /// quarter for the calls that follow, whose failure would blame a Region that answers.
-fn wait_for_silent(answered: Duration, timeout: Duration) -> Duration {
+pub(crate) fn wait_for_silent(answered: Duration, timeout: Duration) -> Duration {
     (answered * SILENT_MULTIPLE).max(SILENT_TIMEOUT.min(timeout * 3 / 4)).min(timeout)
 }
 

@@ -91,7 +91,7 @@ pub async fn revoke_former(
             return Ok(Revocation::AwaitsVote(serials));
         }
         tokio::time::sleep(PAUSE).await;
-        members = reader.ask().await?;
+        members = reader.poll().await?;
     }
     for serial in &serials {
         operators::revoke_certificate(client, serial).await?;

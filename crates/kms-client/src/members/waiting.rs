@@ -76,7 +76,7 @@ pub(crate) async fn until_voter(
 ) -> Result<Member> {
     let (mut members, mut progress) = (Reader::new(client, Some(region)), Progress::new(supervision));
     loop {
-        let text = match members.ask().await {
+        let text = match members.poll().await {
             Ok(answer) => {
                 let Some(member) = answer.node(node_id) else {
                     // This Region may be cut off, so the next poll chooses again.

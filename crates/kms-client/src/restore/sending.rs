@@ -1,7 +1,7 @@
 //! Sends one source to its Region in batches, with all secrets sealed to that Region.
 
 use super::{Findings, Options, Source};
-use crate::{Client, ClientError, Event, Result};
+use crate::{Client, ClientError, Event, Majority, Result};
 use kms_core::control::ControlChange;
 use kms_core::control::identity::{IdentityChange, NameId};
 use kms_core::recovery::backup::{KeyBackup, SharedBackup};
@@ -279,20 +279,14 @@ fn taken_names(SharedBackup { directory, .. }: &SharedBackup, findings: &Finding
 /// attacker with the Region's certificate alone gets nothing.
 pub(super) async fn sealing_key(client: &Client, region: &RegionName) -> Result<SealingPublicKey> {
     let others = client.regions_except(Some(region));
-    let mut failure = None;
-    for through in if others.is_empty() { vec![region.clone()] } else { others } {
-        let mut keys = client.region_keys(&through)?;
-        let request = DescribeSealingKeyRequest { region: region.to_string(), is_current: true, with_loss: false };
-        match client.change(&through, keys.describe_sealing_key(request)).await {
-            Ok(answer) if !answer.unconfirmed_fingerprint.is_empty() => {
-                let text = "has new keys that no operator has confirmed; see `meridian region trust --help`";
-                return Err(ClientError::failed(format!("{region} {text}")));
-            }
-            Ok(answer) => {
-                return SealingPublicKey::from_bytes(&answer.sealing_public_key).map_err(ClientError::caused_by);
-            }
-            Err(error) => failure = Some(error),
-        }
+    let candidates = if others.is_empty() { vec![region.clone()] } else { others };
+    let through = Majority::find_among(client, candidates).await?.region();
+
+    let request = DescribeSealingKeyRequest { region: region.to_string(), is_current: true, with_loss: false };
+    let answer = client.change(&through, client.region_keys(&through)?.describe_sealing_key(request)).await?;
+    if !answer.unconfirmed_fingerprint.is_empty() {
+        let text = "has new keys that no operator has confirmed; see `meridian region trust --help`";
+        return Err(ClientError::failed(format!("{region} {text}")));
     }
-    Err(failure.unwrap_or_else(|| ClientError::failed("the cluster has no Region")))
+    SealingPublicKey::from_bytes(&answer.sealing_public_key).map_err(ClientError::caused_by)
 }

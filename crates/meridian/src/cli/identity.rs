@@ -13,10 +13,11 @@ use super::cluster::ClusterArgs;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
-use kms_client::Client;
+use kms_client::{Client, Majority};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::roles_client::RolesClient;
+use kms_proto::rpc::Reply;
 use kms_types::RegionName;
 use serde_json::Value;
 use std::future::Future;
@@ -41,7 +42,7 @@ A user or role with the name of a deleted one gets none of its access. Names in 
 and trust policies mean the principal that had the name when they were written, or the first that
 gets it.
 
-Changes need a majority of Regions. The command uses the first Region that responds, or --region. A
+Changes need a majority of Regions. The command finds a Region that reaches one, or uses --region. A
 disconnected Region accepts the users and sessions that it knows for its lease (identity.lease in
 node.toml, 1h by default), and then refuses all of them. Principals of the principals file stay
 valid.")]
@@ -50,7 +51,7 @@ pub(crate) struct IdentityArgs {
     command: IdentityCommand,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Region to ask [default: the first that responds].
+    /// Ask only this Region [default: one that reaches a majority; for a question, the one with the newest state].
     #[arg(long, value_name = "REGION", global = true)]
     region: Option<String>,
     /// Account of the user or role [default: that of the cluster's principals files].
@@ -95,20 +96,17 @@ enum IdentityCommand {
 pub(crate) fn run(args: IdentityArgs) -> anyhow::Result<()> {
     let client = args.cluster.connect()?;
     super::runtime()?.block_on(async {
-        let region = match &args.region {
-            Some(region) => client.known(region)?,
-            None => {
-                let first = client.regions().next().cloned();
-                client.living(&first.ok_or_else(|| Failure::failed("the cluster has no Region"))?).await?
-            }
+        let majority = match &args.region {
+            Some(region) => Majority::only_through(&client, client.known(region)?),
+            None if args.command.is_question() => Majority::only_through(&client, client.newest().await?),
+            None => Majority::find(&client).await?,
         };
         let account = match args.account {
             Some(account) => account,
-            None if args.command.is_about_an_account() => own_account(&client, &region).await?,
+            None if args.command.is_about_an_account() => own_account(&client, &majority.region()).await?,
             None => String::new(),
         };
-        let (users, roles) = (client.identity(&region)?, client.roles(&region)?);
-        let target = Target { client, users, roles, region, account, output: args.output };
+        let target = Target { client, majority, account, output: args.output };
         match args.command {
             IdentityCommand::User(command) => target.user(command).await,
             IdentityCommand::Role(command) => target.role(command).await,
@@ -124,6 +122,24 @@ pub(crate) fn run(args: IdentityArgs) -> anyhow::Result<()> {
 }
 
 impl IdentityCommand {
+    /// Returns whether the command changes nothing, and so needs no majority.
+    const fn is_question(&self) -> bool {
+        use managed::ManagedPolicyCommand as Managed;
+        use policies::PolicyCommand;
+        use roles::{RoleCommand, SessionKeyCommand};
+        use users::{AccessKeyCommand, UserCommand};
+        matches!(
+            self,
+            Self::User(UserCommand::List | UserCommand::Describe { .. })
+                | Self::Role(RoleCommand::List | RoleCommand::Describe { .. })
+                | Self::AccessKey(AccessKeyCommand::List { .. })
+                | Self::Policy(PolicyCommand::List { .. } | PolicyCommand::Get { .. })
+                | Self::ManagedPolicy(Managed::List | Managed::Describe { .. } | Managed::Get { .. })
+                | Self::IamApi(iam_api::IamApiCommand::Status)
+                | Self::SessionKey(SessionKeyCommand::List)
+        )
+    }
+
     /// Returns whether the command names a user or a role, and so needs an account.
     const fn is_about_an_account(&self) -> bool {
         use roles::RoleCommand;
@@ -170,9 +186,7 @@ fn choose_account(region: &RegionName, accounts: &[String]) -> Result<String, Fa
 /// The Region and account of a command.
 struct Target {
     client: Client,
-    users: IdentityClient,
-    roles: RolesClient,
-    region: RegionName,
+    majority: Majority,
     account: String,
     output: Format,
 }
@@ -186,12 +200,48 @@ impl Target {
         pb::RoleName { account: self.account.clone(), name }
     }
 
-    async fn answered<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> anyhow::Result<T> {
-        Ok(self.client.ask(&self.region, call).await?)
+    fn users(&self) -> kms_client::Result<IdentityClient> {
+        self.client.identity(&self.majority.region())
     }
 
-    async fn changed<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> anyhow::Result<T> {
-        Ok(self.client.change(&self.region, call).await?)
+    fn roles(&self) -> kms_client::Result<RolesClient> {
+        self.client.roles(&self.majority.region())
+    }
+
+    async fn answered<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> anyhow::Result<T> {
+        Ok(self.client.ask(&self.majority.region(), call).await?)
+    }
+
+    /// Makes a change of users or managed policies that a repetition cannot make twice.
+    async fn change_users<R: Clone, T>(
+        &self,
+        call: fn(&mut IdentityClient, R) -> Reply<'_, T>,
+        request: R,
+    ) -> anyhow::Result<T> {
+        let request = &request;
+        let change = |region| async move {
+            self.client.change(&region, call(&mut self.client.identity(&region)?, request.clone())).await
+        };
+        Ok(self.majority.change(change).await?)
+    }
+
+    /// Makes a change of roles that a repetition cannot make twice.
+    async fn change_roles<R: Clone, T>(
+        &self,
+        call: fn(&mut RolesClient, R) -> Reply<'_, T>,
+        request: R,
+    ) -> anyhow::Result<T> {
+        let request = &request;
+        let change = |region| async move {
+            self.client.change(&region, call(&mut self.client.roles(&region)?, request.clone())).await
+        };
+        Ok(self.majority.change(change).await?)
+    }
+
+    /// Makes a change that adds something each time: an access key, a version or a session token key.
+    async fn changed_once<T>(&self, call: Reply<'_, T>) -> anyhow::Result<T> {
+        let change = |region| async move { self.client.change(&region, call).await };
+        Ok(self.majority.change_once(change).await?)
     }
 
     fn done(&self, text: &str, value: Value) -> anyhow::Result<()> {

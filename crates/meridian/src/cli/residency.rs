@@ -10,7 +10,7 @@ use crate::output::{self, Format};
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kms_client::text::time;
-use kms_client::{Client, paging};
+use kms_client::{Client, Majority, paging};
 use kms_core::control::ACCEPTED_MAX;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
@@ -89,8 +89,9 @@ pub(crate) fn run(args: ResidencyArgs) -> anyhow::Result<()> {
         match args.command {
             ResidencyCommand::Put { file, accept_existing, expect_version, yes } => {
                 let rules = rule_file::read(&file)?;
-                let expected_version = prepare(&client, &rules, expect_version, yes).await?;
-                put(&client, rules, accept_existing, expected_version, format).await
+                let majority = Majority::find(&client).await?;
+                let expected_version = prepare(&client, &majority, &rules, expect_version, yes).await?;
+                put(&client, &majority, rules, accept_existing, expected_version, format).await
             }
             ResidencyCommand::Describe => show(&client, format).await,
             ResidencyCommand::Check { file } => {
@@ -106,14 +107,7 @@ pub(crate) fn run(args: ResidencyArgs) -> anyhow::Result<()> {
 /// A violation and the Region in which it is.
 type Found = (RegionName, pb::RuleViolation);
 
-async fn any_region(client: &Client) -> anyhow::Result<RegionName> {
-    let preferred = client.regions().next().cloned();
-    let preferred = preferred.ok_or_else(|| Failure::unavailable("the cluster has no Region"))?;
-    Ok(client.living(&preferred).await?)
-}
-
-async fn in_force(client: &Client) -> anyhow::Result<pb::GetResidencyRulesResponse> {
-    let region = &any_region(client).await?;
+async fn in_force(client: &Client, region: &RegionName) -> anyhow::Result<pb::GetResidencyRulesResponse> {
     'read: loop {
         let mut pages = paging::pages(|first_rule: Option<u32>| async move {
             let first_rule = first_rule.unwrap_or_default();
@@ -181,8 +175,14 @@ async fn violations(
 }
 
 /// Shows what changes and asks; answers the version that may be replaced.
-async fn prepare(client: &Client, rules: &[pb::Rule], expect_version: Option<u64>, yes: bool) -> anyhow::Result<u64> {
-    let present = in_force(client).await?;
+async fn prepare(
+    client: &Client,
+    majority: &Majority,
+    rules: &[pb::Rule],
+    expect_version: Option<u64>,
+    yes: bool,
+) -> anyhow::Result<u64> {
+    let present = in_force(client, &majority.region()).await?;
     changes::warnings(rules, client.regions()).iter().for_each(output::note);
     changes::approve(&present.rules, rules, yes)?;
     Ok(expect_version.unwrap_or(present.version))
@@ -190,6 +190,7 @@ async fn prepare(client: &Client, rules: &[pb::Rule], expect_version: Option<u64
 
 async fn put(
     client: &Client,
+    majority: &Majority,
     rules: Vec<pb::Rule>,
     accept_existing: bool,
     expected_version: u64,
@@ -220,10 +221,10 @@ async fn put(
         region: region.to_string(),
         rule: violation.rule.clone(),
     });
-    let request = pb::PutResidencyRulesRequest { expected_version, rules, accepted: accepted.collect() };
-    let region = any_region(client).await?;
-    let mut service = client.residency(&region)?;
-    let version = client.change(&region, service.put_rules(request)).await?.version;
+    let request = &pb::PutResidencyRulesRequest { expected_version, rules, accepted: accepted.collect() };
+    let put =
+        |region| async move { client.change(&region, client.residency(&region)?.put_rules(request.clone())).await };
+    let version = majority.change(put).await?.version;
     match format {
         Format::Json => output::json(&json!({ "version": version, "accepted": as_json(&found) })),
         Format::Table => {
@@ -234,7 +235,7 @@ async fn put(
 }
 
 async fn show(client: &Client, format: Format) -> anyhow::Result<()> {
-    let rules = in_force(client).await?;
+    let rules = in_force(client, &client.newest().await?).await?;
     if format == Format::Json {
         let accepted = rules.accepted.iter().map(
             |a| json!({ "key_id": a.key_id, "region": a.region, "rule": Some(&a.rule).filter(|it| !it.is_empty()) }),

@@ -1,6 +1,6 @@
 //! Changes that users, roles and managed policies share, such as tags.
 
-use super::{Target, tag};
+use super::{IdentityClient, Target, tag};
 use clap::{Args, Subcommand};
 use kms_proto::cluster::v1 as pb;
 use pb::EntityKind;
@@ -64,8 +64,13 @@ impl Target {
             EntityKind::Role => drop(self.described_role(name.clone()).await?),
             EntityKind::Policy | EntityKind::Unspecified => {}
         }
+
+        let is_new_version = matches!(change, Change::CreateVersion(_));
         let request = pb::ChangeEntityRequest { entity: Some(self.entity_name(kind, name)), change: Some(change) };
-        self.changed(self.users.clone().change_entity(request)).await.map(drop)
+        if is_new_version {
+            return self.changed_once(self.users()?.change_entity(request)).await.map(drop);
+        }
+        self.change_users(IdentityClient::change_entity, request).await.map(drop)
     }
 
     /// Makes a change, and prints the user, role or managed policy afterwards.

@@ -1,7 +1,7 @@
 //! The switch of the IAM API.
 
 use super::super::confirm::confirm;
-use super::Target;
+use super::{IdentityClient, Target};
 use clap::Subcommand;
 use kms_proto::cluster::v1 as pb;
 use serde_json::json;
@@ -24,7 +24,7 @@ pub(super) enum IamApiCommand {
 
 impl Target {
     pub(super) async fn iam_api(self, command: IamApiCommand) -> anyhow::Result<()> {
-        let mut api = self.answered(self.users.clone().describe_iam_api(pb::DescribeIamApiRequest {})).await?;
+        let mut api = self.answered(self.users()?.describe_iam_api(pb::DescribeIamApiRequest {})).await?;
         let wanted = match command {
             IamApiCommand::Status => None,
             IamApiCommand::Enable { yes } => {
@@ -36,7 +36,7 @@ impl Target {
             IamApiCommand::Disable => Some(false),
         };
         if let Some(enabled) = wanted {
-            api = self.changed(self.users.clone().switch_iam_api(pb::SwitchIamApiRequest { enabled })).await?;
+            api = self.change_users(IdentityClient::switch_iam_api, pb::SwitchIamApiRequest { enabled }).await?;
         }
         let text = format!("The IAM API is {}.\n{}", if api.enabled { "on" } else { "off" }, allowed(&api));
         let value =

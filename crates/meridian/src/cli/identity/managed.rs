@@ -142,14 +142,17 @@ impl Target {
     }
 
     pub(super) async fn described_policy(&self, name: String) -> anyhow::Result<pb::ManagedPolicy> {
-        self.answered(self.users.clone().describe_managed_policy(self.entity_name(EntityKind::Policy, name))).await
+        self.answered(self.users()?.describe_managed_policy(self.entity_name(EntityKind::Policy, name))).await
     }
 
     async fn list_policies(&self) -> anyhow::Result<()> {
-        let (mut listing, Self { client, region, users, account, .. }) = (Listing::new(self.output), self);
+        let mut listing = Listing::new(self.output);
+        let client = &self.client;
+        let region = &self.majority.region();
+        let users = &self.users()?;
         let mut pages = paging::pages(|after: Option<pb::EntityName>| async move {
             let request =
-                pb::ListManagedPoliciesRequest { account: account.clone(), after: after.unwrap_or_default().name };
+                pb::ListManagedPoliciesRequest { account: self.account.clone(), after: after.unwrap_or_default().name };
             let page = client.ask(region, users.clone().list_managed_policies(request)).await?;
             Ok(paging::after_last(page.policies, page.truncated, |policy| policy.policy.clone()))
         });

@@ -1,7 +1,7 @@
 //! Identity policies and permission boundaries of users and roles.
 
-use super::Target;
 use super::documents::read;
+use super::{IdentityClient, RolesClient, Target};
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
@@ -109,20 +109,20 @@ impl Target {
         if owner.role {
             let role = Some(self.role_name(owner.name));
             let request = pb::PutRolePolicyRequest { role, policy_name, document };
-            return self.show_role(&self.changed(self.roles.clone().put_role_policy(request)).await?);
+            return self.show_role(&self.change_roles(RolesClient::put_role_policy, request).await?);
         }
         let user = Some(self.user_name(owner.name));
         let request = pb::PutPolicyRequest { user, policy_name, document };
-        self.show_user(&self.changed(self.users.clone().put_policy(request)).await?)
+        self.show_user(&self.change_users(IdentityClient::put_policy, request).await?)
     }
 
     async fn delete_policy(self, owner: Owner, policy_name: String) -> anyhow::Result<()> {
         if owner.role {
             let request = pb::DeleteRolePolicyRequest { role: Some(self.role_name(owner.name)), policy_name };
-            return self.show_role(&self.changed(self.roles.clone().delete_role_policy(request)).await?);
+            return self.show_role(&self.change_roles(RolesClient::delete_role_policy, request).await?);
         }
         let request = pb::DeletePolicyRequest { user: Some(self.user_name(owner.name)), policy_name };
-        self.show_user(&self.changed(self.users.clone().delete_policy(request)).await?)
+        self.show_user(&self.change_users(IdentityClient::delete_policy, request).await?)
     }
 
     pub(super) async fn boundary(self, command: BoundaryCommand) -> anyhow::Result<()> {
@@ -133,20 +133,20 @@ impl Target {
             BoundaryCommand::Put { owner, document: Some(document), .. } if owner.role => {
                 let role = Some(self.role_name(owner.name));
                 let request = pb::PutRoleBoundaryRequest { role, document: read(&document, DocumentKind::Identity)? };
-                self.show_role(&self.changed(self.roles.clone().put_role_boundary(request)).await?)
+                self.show_role(&self.change_roles(RolesClient::put_role_boundary, request).await?)
             }
             BoundaryCommand::Put { owner, document: Some(document), .. } => {
                 let user = Some(self.user_name(owner.name));
                 let request = pb::PutBoundaryRequest { user, document: read(&document, DocumentKind::Identity)? };
-                self.show_user(&self.changed(self.users.clone().put_boundary(request)).await?)
+                self.show_user(&self.change_users(IdentityClient::put_boundary, request).await?)
             }
             BoundaryCommand::Delete { owner } if owner.role => {
                 let role = self.role_name(owner.name);
-                self.show_role(&self.changed(self.roles.clone().delete_role_boundary(role)).await?)
+                self.show_role(&self.change_roles(RolesClient::delete_role_boundary, role).await?)
             }
             BoundaryCommand::Delete { owner } => {
                 let user = self.user_name(owner.name);
-                self.show_user(&self.changed(self.users.clone().delete_boundary(user)).await?)
+                self.show_user(&self.change_users(IdentityClient::delete_boundary, user).await?)
             }
         }
     }

@@ -3,7 +3,7 @@
 use super::super::confirm::{confirm, confirm_on_terminal};
 use super::documents::read;
 use super::view::{Listing, role_json, role_row};
-use super::{Target, tag, warn_if_forgotten};
+use super::{RolesClient, Target, tag, warn_if_forgotten};
 use crate::cli::time;
 use crate::output::{self, Format};
 use clap::Subcommand;
@@ -115,10 +115,13 @@ impl Target {
                     max_session_seconds: max_session,
                     tags: tags.into_iter().collect(),
                 };
-                self.show_role(&self.changed(self.roles.clone().create_role(request)).await?)
+                self.show_role(&self.change_roles(RolesClient::create_role, request).await?)
             }
             RoleCommand::List => {
-                let (mut listing, Self { client, region, roles, .. }) = (Listing::new(self.output), &self);
+                let mut listing = Listing::new(self.output);
+                let client = &self.client;
+                let region = &self.majority.region();
+                let roles = &self.roles()?;
                 let mut pages = paging::pages(|after| async move {
                     let request = pb::ListRolesRequest { account: String::new(), paged: true, after };
                     let page = client.ask(region, roles.clone().list_roles(request)).await?;
@@ -139,14 +142,14 @@ impl Target {
                     yes,
                 )?;
                 let request = self.role_name(name.clone());
-                let deleted = self.changed(self.roles.clone().delete_role(request)).await?;
+                let deleted = self.change_roles(RolesClient::delete_role, request).await?;
                 warn_if_forgotten(deleted.forgotten);
                 self.done(&format!("role {name} is deleted"), json!({ "role": name, "deleted": true }))
             }
             RoleCommand::Trust { name, document } => {
                 let role = Some(self.role_name(name));
                 let request = pb::PutRoleTrustRequest { role, document: read(&document, DocumentKind::Trust)? };
-                self.show_role(&self.changed(self.roles.clone().put_role_trust(request)).await?)
+                self.show_role(&self.change_roles(RolesClient::put_role_trust, request).await?)
             }
             RoleCommand::Description { name, text } => {
                 self.change_and_show(pb::EntityKind::Role, name, Change::Description(text)).await
@@ -154,18 +157,18 @@ impl Target {
             RoleCommand::MaxSession { name, seconds } => {
                 let role = Some(self.role_name(name));
                 let request = pb::SetRoleMaxSessionRequest { role, max_session_seconds: seconds };
-                self.show_role(&self.changed(self.roles.clone().set_role_max_session(request)).await?)
+                self.show_role(&self.change_roles(RolesClient::set_role_max_session, request).await?)
             }
         }
     }
 
     async fn enable_role(self, name: String, enabled: bool) -> anyhow::Result<()> {
         let request = pb::EnableRoleRequest { role: Some(self.role_name(name)), enabled };
-        self.show_role(&self.changed(self.roles.clone().enable_role(request)).await?)
+        self.show_role(&self.change_roles(RolesClient::enable_role, request).await?)
     }
 
     pub(super) async fn described_role(&self, name: String) -> anyhow::Result<pb::Role> {
-        self.answered(self.roles.clone().describe_role(self.role_name(name))).await
+        self.answered(self.roles()?.describe_role(self.role_name(name))).await
     }
 
     pub(super) async fn session_key(self, command: SessionKeyCommand) -> anyhow::Result<()> {
@@ -175,14 +178,14 @@ impl Target {
                     confirm("This ends all sessions of all roles.", yes)?;
                 }
                 let request = pb::RotateSessionKeyRequest { end_sessions };
-                let epoch = self.changed(self.roles.clone().rotate_session_key(request)).await?.epoch;
+                let epoch = self.changed_once(self.roles()?.rotate_session_key(request)).await?.epoch;
                 let ended = if end_sessions { "; all earlier sessions have ended" } else { "" };
                 let value = json!({ "epoch": epoch, "sessions_ended": end_sessions });
                 self.done(&format!("new sessions use the session token key of epoch {epoch}{ended}"), value)
             }
             SessionKeyCommand::List => {
                 let request = pb::ListSessionKeysRequest {};
-                let keys = self.answered(self.roles.clone().list_session_keys(request)).await?.session_keys;
+                let keys = self.answered(self.roles()?.list_session_keys(request)).await?.session_keys;
                 if self.output == Format::Json {
                     return output::json(&keys.iter().map(session_key_json).collect::<Vec<_>>());
                 }

@@ -2,7 +2,7 @@
 
 use super::super::confirm::confirm_on_terminal;
 use super::view::{Listing, key_json, key_table, user_json, user_row};
-use super::{Target, tag, warn_if_forgotten};
+use super::{IdentityClient, Target, tag, warn_if_forgotten};
 use crate::output::{self, Format};
 use clap::Subcommand;
 use futures::TryStreamExt as _;
@@ -113,11 +113,14 @@ impl Target {
                 let tags = tags.into_iter().collect();
                 let certificate = certificate.unwrap_or_default();
                 let request = pb::CreateUserRequest { user: Some(self.user_name(name)), path, certificate, tags };
-                let user = self.changed(self.users.clone().create_user(request)).await?;
+                let user = self.change_users(IdentityClient::create_user, request).await?;
                 self.show_user(&user)
             }
             UserCommand::List => {
-                let (mut listing, Self { client, region, users, .. }) = (Listing::new(self.output), &self);
+                let mut listing = Listing::new(self.output);
+                let client = &self.client;
+                let region = &self.majority.region();
+                let users = &self.users()?;
                 let mut pages = paging::pages(|after| async move {
                     let request = pb::ListUsersRequest { account: String::new(), paged: true, after };
                     let page = client.ask(region, users.clone().list_users(request)).await?;
@@ -143,7 +146,7 @@ impl Target {
             UserCommand::Delete { name, yes } => {
                 confirm_on_terminal(&format!("This deletes the user {name} with its access keys and policies."), yes)?;
                 let request = self.user_name(name.clone());
-                let deleted = self.changed(self.users.clone().delete_user(request)).await?;
+                let deleted = self.change_users(IdentityClient::delete_user, request).await?;
                 warn_if_forgotten(deleted.forgotten);
                 self.done(&format!("user {name} is deleted"), json!({ "user": name, "deleted": true }))
             }
@@ -152,14 +155,14 @@ impl Target {
 
     async fn enable_user(self, name: String, enabled: bool) -> anyhow::Result<()> {
         let request = pb::EnableUserRequest { user: Some(self.user_name(name)), enabled };
-        let user = self.changed(self.users.clone().enable_user(request)).await?;
+        let user = self.change_users(IdentityClient::enable_user, request).await?;
         self.show_user(&user)
     }
 
     pub(super) async fn access_key(self, command: AccessKeyCommand) -> anyhow::Result<()> {
         match command {
             AccessKeyCommand::Create { user, xks: true } => {
-                let created = self.changed(self.users.clone().create_xks_access_key(self.user_name(user))).await?;
+                let created = self.changed_once(self.users()?.create_xks_access_key(self.user_name(user))).await?;
                 let id = created.access_key.unwrap_or_default().access_key_id;
                 let credential = json!({ "AccessKeyId": id, "RawSecretAccessKey": created.secret_access_key });
                 output::json(
@@ -167,7 +170,7 @@ impl Target {
                 )
             }
             AccessKeyCommand::Create { user, xks: false } => {
-                let created = self.changed(self.users.clone().create_access_key(self.user_name(user))).await?;
+                let created = self.changed_once(self.users()?.create_access_key(self.user_name(user))).await?;
                 let key = created.access_key.unwrap_or_default();
                 let secret = created.secret_access_key;
                 let text = format!(
@@ -192,7 +195,7 @@ impl Target {
             AccessKeyCommand::Enable { id } => self.enable_key(id, true).await,
             AccessKeyCommand::Delete { id } => {
                 let request = pb::DeleteAccessKeyRequest { access_key_id: id.clone() };
-                self.changed(self.users.clone().delete_access_key(request)).await?;
+                self.change_users(IdentityClient::delete_access_key, request).await?;
                 self.done(&format!("access key {id} is deleted"), json!({ "access_key_id": id, "deleted": true }))
             }
         }
@@ -200,12 +203,12 @@ impl Target {
 
     async fn enable_key(self, id: String, enabled: bool) -> anyhow::Result<()> {
         let request = pb::EnableAccessKeyRequest { access_key_id: id.clone(), enabled };
-        self.changed(self.users.clone().enable_access_key(request)).await?;
+        self.change_users(IdentityClient::enable_access_key, request).await?;
         let text = format!("access key {id} is {}", if enabled { "enabled" } else { "disabled" });
         self.done(&text, json!({ "access_key_id": id, "enabled": enabled }))
     }
 
     pub(super) async fn described_user(&self, name: String) -> anyhow::Result<pb::User> {
-        self.answered(self.users.clone().describe_user(self.user_name(name))).await
+        self.answered(self.users()?.describe_user(self.user_name(name))).await
     }
 }

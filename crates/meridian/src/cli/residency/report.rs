@@ -2,7 +2,6 @@
 //! result.
 
 use super::super::signed::{Signed, signing_keys};
-use super::any_region;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use kms_audit::RegionKeys;
@@ -36,7 +35,7 @@ struct Report {
 
 /// Collects the statements of all Regions, checks them and prints the report.
 pub(super) async fn report(client: &Client, key: &str, format: Format) -> anyhow::Result<()> {
-    let keys = signing_keys(client, &any_region(client).await?).await?;
+    let keys = signing_keys(client, &client.newest().await?).await?;
     let (mut signed, mut unsigned, mut last) = (Vec::new(), Vec::new(), None);
     for region in client.regions() {
         let mut service = client.residency(region)?;
@@ -78,7 +77,7 @@ pub(super) async fn verify(client: &Client, path: &Path, format: Format) -> anyh
     if report.format != FORMAT {
         return Err(wrong("is a report of another version".to_owned()).into());
     }
-    let keys = signing_keys(client, &any_region(client).await?).await?;
+    let keys = signing_keys(client, &client.newest().await?).await?;
     let statements = check(&keys, client.cluster_id(), Some(&report.key_id), &report.statements)?;
     let newest = newest(&statements)?;
     if report.holdings != holdings_json(&newest.history) {
