@@ -1,5 +1,6 @@
 //! Makes this Region the primary Region of many keys: those of a Region that has failed, or its own after it is back.
 
+use crate::promote::BARRIER_DEADLINE;
 use crate::{ControlLogError, Service};
 use kms_core::control::{ControlBody, ControlState, HolderStatus, KeySet, MovePrimaries, Subject};
 use kms_core::regional::RegionalState;
@@ -80,7 +81,17 @@ impl Service {
         epochs: BTreeMap<KeyId, u64>,
         is_departure: bool,
     ) -> Result<PromotedKeys, ControlLogError> {
-        let (here, mut done, mut ready) = (self.region(), PromotedKeys::default(), Vec::new());
+        let here = self.region();
+        // A key that is here already counts as moved without a command. A Region that is cut off may have lost it since.
+        let has_one_already = self.published().read(|_, control| {
+            epochs.keys().filter_map(|key_id| control.key_set(key_id)).any(|set| set.primary == *here)
+        });
+        if has_one_already {
+            self.control().read_barrier(BARRIER_DEADLINE).await?;
+        }
+
+        let mut done = PromotedKeys::default();
+        let mut ready = Vec::new();
         self.published().read(|regional, control| {
             for (key_id, epoch) in epochs {
                 let reason = match control.key_set(&key_id) {

@@ -73,6 +73,11 @@ impl KeyGrants {
         }
     }
 
+    /// Returns whether the key has had a grant since the node's start.
+    pub(crate) fn has_had_any(&self) -> bool {
+        self.0.get().is_some()
+    }
+
     /// Returns whether the grant exists.
     pub(crate) fn has(&self, grant_id: &GrantId) -> bool {
         self.0.get().is_some_and(|maps| maps.by_id.pin().contains_key(grant_id))

@@ -15,7 +15,7 @@ use kms_types::{KeyArn, KeyId, KeyMaterialId, KeyRef, RegionName};
 use std::time::Duration;
 
 /// Longest time for the read barrier of a plan. It includes an election.
-const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// The effect of a promotion, and its obstacles.
 #[derive(Clone, Debug, PartialEq, Eq)]

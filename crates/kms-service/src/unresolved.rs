@@ -4,14 +4,19 @@
 //! rotation would leave the first one unnoticed. The change is therefore kept with the identity of its proposal: when
 //! the same caller sends the same request again, the same proposal is repeated, and the control log returns its
 //! outcome. A restart of the node loses these changes; the log names each key that may exist because of one.
+//!
+//! An identical request can also be a new one, from a caller that has seen the first take effect. So a request counts as
+//! a repetition only if its success is true in both cases. `effect.rs` decides that from the key.
+
+mod effect;
 
 use crate::operations::create_key::CreateKeyRequest;
 use crate::operations::replicate_key::ReplicateKeyRequest;
 use crate::operations::rotate_key_on_demand::RotateKeyOnDemandRequest;
 use crate::operations::update_primary_region::UpdatePrimaryRegionRequest;
-use crate::{Caller, Committed, KmsError, Service};
+use crate::{Caller, Committed, KeyEntry, KmsError, Service};
 use kms_core::control::{ControlBody, ProposalId, Refusal};
-use kms_types::KeyId;
+use kms_types::{KeyId, KeyState, KmsOperation};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,6 +34,17 @@ pub(crate) enum Asked {
     ReplicateKey(Box<ReplicateKeyRequest>),
     RotateKeyOnDemand(RotateKeyOnDemandRequest),
     UpdatePrimaryRegion(UpdatePrimaryRegionRequest),
+}
+
+impl Asked {
+    const fn operation(&self) -> KmsOperation {
+        match self {
+            Self::CreateKey(_) => KmsOperation::CreateKey,
+            Self::ReplicateKey(_) => KmsOperation::ReplicateKey,
+            Self::RotateKeyOnDemand(_) => KmsOperation::RotateKeyOnDemand,
+            Self::UpdatePrimaryRegion(_) => KmsOperation::UpdatePrimaryRegion,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -59,6 +75,10 @@ impl Attempt<'_> {
     /// Returns the key that this attempt creates, if any.
     pub(crate) fn new_key(&self) -> Option<KeyId> {
         self.change.as_ref().and_then(|change| new_key(&change.body))
+    }
+
+    fn body(&self) -> Option<&ControlBody> {
+        self.change.as_ref().map(|change| &change.body)
     }
 
     /// Ends the attempt, because the caller receives its outcome.
@@ -103,7 +123,7 @@ impl Unresolved {
 
 impl Service {
     /// Returns the change of an earlier identical request whose outcome is unknown.
-    pub(crate) fn earlier_attempt<'a>(&'a self, caller: &'a Caller, asked: &Asked) -> Option<Attempt<'a>> {
+    fn earlier_attempt<'a>(&'a self, caller: &'a Caller, asked: &Asked) -> Option<Attempt<'a>> {
         let change = self.unresolved().take(caller.arn(), asked)?;
         Some(Attempt { service: self, caller, change: Some(change) })
     }
@@ -149,12 +169,45 @@ impl Service {
         }
     }
 
-    /// Continues the change of an earlier identical request whose outcome is unknown. Returns whether it has taken
-    /// effect; otherwise the request is executed like any other.
-    pub(crate) async fn is_done_by_earlier_attempt(&self, caller: &Caller, asked: &Asked) -> Result<bool, KmsError> {
+    /// Returns the change of an earlier identical `CreateKey` with an unknown outcome, unless its key has been used or
+    /// changed since.
+    pub(crate) fn earlier_creation<'a>(&'a self, caller: &'a Caller, asked: &Asked) -> Option<Attempt<'a>> {
+        let attempt = self.earlier_attempt(caller, asked)?;
+        if let Some(ControlBody::CreateKeySet(created)) = attempt.body()
+            && let Some(entry) = self.published().key(&created.key_id)
+            && !effect::is_untouched(created, &entry)
+        {
+            attempt.settle();
+            return None;
+        }
+        Some(attempt)
+    }
+
+    /// Continues the change of an earlier identical request whose outcome is unknown. Returns whether that change
+    /// fulfils this request; otherwise the request is executed like any other. `entry` is the key as the request found it.
+    pub(crate) async fn is_done_by_earlier_attempt(
+        &self,
+        caller: &Caller,
+        asked: &Asked,
+        entry: &KeyEntry,
+    ) -> Result<bool, KmsError> {
         let Some(attempt) = self.earlier_attempt(caller, asked) else { return Ok(false) };
-        let outcome = self.propose_attempt(attempt).await?;
-        Ok(outcome.map(Attempt::settle).is_ok())
+
+        // The earlier request has checked the key's state, which may have changed since. A move causes Updating itself.
+        if entry.state() != KeyState::Updating && entry.check_state(asked.operation()).is_err() {
+            attempt.settle();
+            return Ok(false);
+        }
+        let Ok(attempt) = self.propose_attempt(attempt).await? else { return Ok(false) };
+
+        // A Region that is cut off can know the outcome, and lack the changes that have undone it.
+        if self.control().read_barrier(self.config().catch_up_deadline).await.is_err() {
+            return Err(KmsError::OutcomeUnknown);
+        }
+        let set = self.published().read(|_, control| control.key_set(&entry.record.key_id).cloned());
+        let is_done = attempt.body().zip(set).is_some_and(|(body, set)| effect::fulfils(body, entry, &set));
+        attempt.settle();
+        Ok(is_done)
     }
 }
 

@@ -12,7 +12,7 @@ use kms_core::control::{ControlBody, CreateKeySet, InitialProperties, Refusal};
 use kms_core::regional::{CreateKey, RegionalBody};
 use kms_crypto::KeyMaterial;
 use kms_policy::{Action, Facts, KeyFacts, MultiRegionKeyType, Pairs, RequestContext};
-use kms_types::{KeyArn, KeyId, KeySpec, KeyUsage, KmsOperation, Origin};
+use kms_types::{KeyArn, KeyId, KeySpec, KeyUsage, Origin};
 use std::time::Duration;
 
 /// Longest time from the commit until the new primary key exists in its own Region. Normally this takes a millisecond
@@ -54,7 +54,7 @@ impl Service {
         let Authenticated { caller, mut request } = request;
         let asked = Asked::CreateKey(Box::new(request.clone()));
         let chosen_material = self.take_chosen_material(&mut request)?;
-        let earlier = if request.multi_region { self.earlier_key(&caller, &asked) } else { None };
+        let earlier = if request.multi_region { self.earlier_creation(&caller, &asked) } else { None };
         let chosen = self.chosen_id(&request)?;
         let key_id = match earlier.as_ref().and_then(Attempt::new_key).or(chosen) {
             Some(key_id) => key_id,
@@ -151,18 +151,6 @@ impl Service {
         self.submit_change(&caller.details, RegionalBody::CreateKey(Box::new(body)))
             .await?
             .map_err(|_opaque| KmsError::Internal)
-    }
-
-    /// Returns the change of an earlier identical request with an unknown outcome, which may have created a key. If
-    /// that key is pending deletion, the request creates another one.
-    fn earlier_key<'a>(&'a self, caller: &'a Caller, asked: &Asked) -> Option<Attempt<'a>> {
-        let attempt = self.earlier_attempt(caller, asked)?;
-        let entry = attempt.new_key().and_then(|key_id| self.published().key(&key_id));
-        if entry.is_none_or(|entry| entry.check_state(KmsOperation::ScheduleKeyDeletion).is_ok()) {
-            return Some(attempt);
-        }
-        attempt.settle();
-        None
     }
 
     /// Creates a key set with material that is sealed to this Region.

@@ -60,7 +60,8 @@ impl Service {
         let arn = KeyArn { region: request.replica_region.clone(), ..entry.arn() };
         let create = self.authorise_replica(&caller, &entry, &request, &arn)?;
         let asked = Asked::ReplicateKey(Box::new(request.clone()));
-        let is_done = self.is_done_by_earlier_attempt(&caller, &asked).await?;
+        let is_done =
+            self.is_done_by_earlier_attempt(&caller, &asked, &entry).await? && !self.is_out_of_use(&arn).await;
         if !is_done {
             check_is_multi_region_primary(&entry)?;
             entry.check_state(KmsOperation::ReplicateKey)?;
@@ -86,6 +87,13 @@ impl Service {
             replica_policy: with_account_arns(self.partition(), &initial.policy),
             replica_tags: request.tags,
         })
+    }
+
+    /// Returns whether a replica's Region reports it as disabled or pending deletion. The control log learns that later.
+    async fn is_out_of_use(&self, replica: &KeyArn) -> bool {
+        let report = self.peers().replica_report(&replica.region, &replica.key_id, self.config().peer_deadline).await;
+        let state = report.ok().and_then(|report| report.state);
+        matches!(state, Some(KeyState::Disabled | KeyState::PendingDeletion))
     }
 
     /// Authorises CreateKey in the replica's Region. Identity policies decide, because the replica has no key policy

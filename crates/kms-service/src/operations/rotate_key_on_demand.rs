@@ -51,7 +51,7 @@ impl Service {
         let entry =
             self.resolve(&self.access(&caller, Action::RotateKeyOnDemand), &request.key_id, Accept::KeyOnly).await?;
         let asked = Asked::RotateKeyOnDemand(request);
-        if self.is_done_by_earlier_attempt(&caller, &asked).await? {
+        if self.is_done_by_earlier_attempt(&caller, &asked, &entry).await? {
             return Ok(RotateKeyOnDemandResponse { key_id: entry.arn_text() });
         }
         entry.check_state(KmsOperation::RotateKeyOnDemand)?;

@@ -41,7 +41,7 @@ impl Service {
         let access = self.access(&caller, Action::UpdatePrimaryRegion).with(|r| r.primary_region(to.as_str()));
         let entry = self.resolve(&access, &request.key_id, Accept::KeyOnly).await?;
         let target = KeyArn { region: to.clone(), ..entry.arn() };
-        if self.is_done_by_earlier_attempt(&caller, &asked).await? {
+        if self.is_done_by_earlier_attempt(&caller, &asked, &entry).await? {
             return Ok(());
         }
         check_is_multi_region_primary(&entry)?;
