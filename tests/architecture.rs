@@ -143,7 +143,7 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
     ("kms-crypto", &["kms-enclave-sim"]),
     ("kms-service", &["kms-enclave-sim"]),
     ("kms-web-identity", &["kms-enclave-sim"]),
-    ("meridian-tests", &["kms-aws", "kms-aws-client", "kms-http", "kms-policy", "kms-service"]),
+    ("meridian-tests", &["kms-aws", "kms-aws-client", "kms-client", "kms-http", "kms-policy", "kms-service"]),
 ];
 
 /// Libraries that only these crates may import, including their tests.

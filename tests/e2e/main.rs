@@ -54,6 +54,7 @@ mod lease;
 mod long_absence;
 mod lost_disk;
 mod lost_majority;
+mod majority;
 mod members;
 mod metrics;
 mod names;
