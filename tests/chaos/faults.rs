@@ -20,14 +20,23 @@ pub(crate) async fn calm(random: &mut Random) {
     tokio::time::sleep(Duration::from_millis(500 + random.below(1_500))).await;
 }
 
-/// Cuts or delays links of a Region for a while. Returns the period if the Region was disconnected from all others.
+/// Cuts links of a Region for a while, in both directions or in one, or delays them. Returns the period if the
+/// Region was disconnected from all others.
 pub(crate) async fn disturb_links(cluster: &Cluster, region: &'static str, random: &mut Random) -> Option<CutOff> {
     let others: Vec<&str> = REGIONS.into_iter().filter(|other| *other != region).collect();
-    let kind = random.below(5);
+    let kind = random.below(9);
     match kind {
         0 | 1 => cluster.chaos(&["isolate", region]).await,
         2 => cluster.chaos(&["partition", &format!("{region}|{}", others.join(","))]).await,
         3 => cluster.chaos(&["partition", &format!("{region}|{}", others[0])]).await,
+        4 => cluster.chaos(&["block", region]).await,
+        5 => cluster.chaos(&["block", region, "--from", others[0]]).await,
+        6 => {
+            for other in &others {
+                cluster.chaos(&["block", other, "--from", region]).await;
+            }
+        }
+        7 => block_any_links(cluster, random).await,
         _ => cluster.chaos(&["latency", &random.below(60).to_string(), "--between", region, others[1]]).await,
     }
     let from = Instant::now();
@@ -36,6 +45,17 @@ pub(crate) async fn disturb_links(cluster: &Cluster, region: &'static str, rando
     cluster.chaos(&["heal"]).await;
     cluster.chaos(&["latency", LATENCY_MS]).await;
     cut
+}
+
+/// Blocks each direction between two Regions with a chance of one in two.
+async fn block_any_links(cluster: &Cluster, random: &mut Random) {
+    for from in REGIONS {
+        for to in REGIONS {
+            if from != to && random.below(2) == 0 {
+                cluster.chaos(&["block", to, "--from", from]).await;
+            }
+        }
+    }
 }
 
 /// Waits until the control log has a Region's wrapped sealing key. From then on the Region can lose its disk.

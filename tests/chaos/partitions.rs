@@ -1,4 +1,4 @@
-//! Partitions, isolation and latency while clients change and read shared properties. The history is
+//! Partitions, isolation, one-way faults and latency while clients change and read shared properties. The history is
 //! linearisable: there is one primary at a time, and no acknowledged change is lost. A minority commits nothing, and
 //! cryptography is not affected: what was encrypted in one Region decrypts in every Region that holds the key, and in no
 //! other.

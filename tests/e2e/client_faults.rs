@@ -95,8 +95,15 @@ async fn a_timed_fault_ends_and_leaves_the_others_in_force() {
     let cluster = Cluster::start();
     cluster.chaos(&["latency", "3", "--between", US, EU]).await;
     cluster.chaos(&["partition", &format!("{US}|{AP}"), "--for", "1h"]).await;
-    let faults: [&[&str]; 6] =
-        [&["isolate", AP], &["latency", "9"], &["bandwidth", "500"], &["fail", US], &["pause", EU], &["kill", AP]];
+    let faults: [&[&str]; 7] = [
+        &["isolate", AP],
+        &["block", US],
+        &["latency", "9"],
+        &["bandwidth", "500"],
+        &["fail", US],
+        &["pause", EU],
+        &["kill", AP],
+    ];
     for fault in faults {
         cluster.chaos(&[fault, &["--for", "500ms"]].concat()).await;
     }
@@ -109,7 +116,7 @@ async fn a_timed_fault_ends_and_leaves_the_others_in_force() {
         let is = |pair: [&str; 2]| link["between"] == serde_json::json!(pair);
         assert_eq!(link["blocked"], is([US, AP]), "{link}");
         assert_eq!(link["latency_ms"], if is([US, EU]) { 3 } else { 0 }, "{link}");
-        assert!(link["bandwidth_kib"].is_null(), "{link}");
+        assert!(link["bandwidth_kib"].is_null() && link["blocked_from"].is_null(), "{link}");
     }
     assert_eq!(call(&cluster.door(US), US, "ListKeys").await.0, 200);
 

@@ -30,9 +30,11 @@ pub enum ChaosRequest {
     DestroyDisk { region: String },
     /// Block all links of a Region.
     Isolate { region: String },
+    /// Block the connections that one Region, or every other one, opens to a Region.
+    Block { region: String, from: Option<String> },
     /// Block all links between groups.
     Partition { groups: Vec<Vec<String>> },
-    /// End every isolation and partition, and every fault for clients.
+    /// End every isolation, block and partition, and every fault for clients.
     Heal,
     /// End one fault, and wait until its Region is ready.
     End { fault: Box<Self> },
@@ -126,8 +128,8 @@ pub(crate) struct ControlSocket {
 
 /// Requests that wait for the owner. One person types them.
 const CALLS_MAX: usize = 16;
-/// Connections at one time.
-const CONNECTIONS_MAX: usize = 32;
+/// Connections that are served at one time. Further ones wait in the listener's backlog.
+pub(crate) const CONNECTIONS_MAX: usize = 128;
 /// Longest request or reply.
 const LINE_BYTES_MAX: u64 = 256 << 10;
 /// Longest wait for a request after connecting.
@@ -170,8 +172,12 @@ async fn accept_loop(listener: UnixListener, calls: mpsc::Sender<Call>) {
     let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
+        if connections.len() >= CONNECTIONS_MAX {
+            connections.join_next().await;
+        }
+
         match listener.accept().await {
-            Ok((stream, _)) if connections.len() < CONNECTIONS_MAX => {
+            Ok((stream, _)) => {
                 let calls = calls.clone();
                 connections.spawn(
                     async move {
@@ -182,7 +188,6 @@ async fn accept_loop(listener: UnixListener, calls: mpsc::Sender<Call>) {
                     .boxed(),
                 );
             }
-            Ok(_too_many) => {}
             Err(_error) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
     }

@@ -101,6 +101,10 @@ impl ChaosRequest {
             Self::Pause { region } => format!("Region {region} is paused (SIGSTOP)."),
             Self::DestroyDisk { region } => format!("Region {region} is dead and has lost its disk."),
             Self::Isolate { region } => format!("Region {region} is cut off from all other Regions."),
+            Self::Block { region, from: None } => {
+                format!("No other Region can connect to {region}. Its own connections work.")
+            }
+            Self::Block { region, from: Some(from) } => format!("Region {from} cannot connect to {region}."),
             Self::Partition { groups } => {
                 let groups: Vec<String> = groups.iter().map(|group| group.join(",")).collect();
                 format!("The groups {} cannot reach each other.", groups.join(" | "))
@@ -223,7 +227,7 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// Ends every isolation and partition, and every fault for clients. Returns a message that names what remains.
+    /// Ends every isolation, block and partition, and every fault for clients. Returns a message that names what remains.
     pub(crate) fn heal(&mut self) -> String {
         let mut message = "All links work.".to_owned();
         if self.faults.active.iter().any(|active| matches!(active.fault, ChaosRequest::Calls(_))) {
@@ -232,7 +236,10 @@ impl Cluster<'_> {
         self.faults.active.retain(|active| {
             !matches!(
                 active.fault,
-                ChaosRequest::Isolate { .. } | ChaosRequest::Partition { .. } | ChaosRequest::Calls(_)
+                ChaosRequest::Isolate { .. }
+                    | ChaosRequest::Block { .. }
+                    | ChaosRequest::Partition { .. }
+                    | ChaosRequest::Calls(_)
             )
         });
         self.links.heal();
@@ -254,6 +261,7 @@ impl Cluster<'_> {
 fn put_on(links: &mut Links, fault: &ChaosRequest) -> Result<(), LinkError> {
     match fault {
         ChaosRequest::Isolate { region } => links.isolate(region),
+        ChaosRequest::Block { region, from } => links.block(region, from.as_deref()),
         ChaosRequest::Partition { groups } => links.partition(groups),
         ChaosRequest::Latency { ms, between } => links.set_latency(Duration::from_millis(*ms), between.as_ref()),
         ChaosRequest::Bandwidth { kib, between } => {

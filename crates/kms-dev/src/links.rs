@@ -32,6 +32,9 @@ pub struct LinkStatus {
     pub between: [String; 2],
     /// Whether the link loses everything.
     pub blocked: bool,
+    /// The Region whose connections to the other are blocked, while those of the other work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked_from: Option<String>,
     /// One-way latency in milliseconds.
     pub latency_ms: u64,
     /// KiB per second in each direction; absent for no limit.
@@ -131,6 +134,25 @@ impl Links {
         Ok(())
     }
 
+    /// Blocks the connections that `from`, or else every other Region, opens to a Region. Its own connections still work.
+    ///
+    /// # Errors
+    /// [`LinkError`]; nothing is blocked then.
+    pub(crate) fn block(&self, region: &str, from: Option<&str>) -> Result<(), LinkError> {
+        let region = self.known(region)?;
+        let from = from.map(|from| self.known(from)).transpose()?;
+        if from.as_ref() == Some(&region) {
+            return Err(LinkError::NamedTwice(region.to_string()));
+        }
+
+        for ((dialling, dialled), relay) in &self.relays {
+            if *dialled == region && from.as_ref().is_none_or(|from| from == dialling) {
+                relay.set_blocked(true);
+            }
+        }
+        Ok(())
+    }
+
     /// Blocks every link between Regions of different groups. Regions in no group keep their links.
     ///
     /// # Errors
@@ -157,7 +179,7 @@ impl Links {
         Ok(())
     }
 
-    /// Ends every partition and isolation. Latency and bandwidth stay.
+    /// Ends every partition, isolation and block. Latency and bandwidth stay.
     pub(crate) fn heal(&self) {
         for relay in self.relays.values() {
             relay.set_blocked(false);
@@ -208,14 +230,24 @@ impl Links {
     #[must_use]
     pub(crate) fn status(&self) -> Vec<LinkStatus> {
         let relays = self.relays.iter().filter(|((from, to), _)| self.rank(from) < self.rank(to));
-        relays
-            .map(|((from, to), relay)| LinkStatus {
-                between: [from.to_string(), to.to_string()],
-                blocked: relay.is_blocked(),
-                latency_ms: u64::try_from(relay.latency().as_millis()).unwrap_or(u64::MAX),
-                bandwidth_kib: relay.bytes_per_second().map(|bytes| bytes / BYTES_PER_KIB),
-            })
-            .collect()
+        relays.map(|((left, right), relay)| self.status_of(left, right, relay)).collect()
+    }
+
+    /// `relay` carries the connections that `left` opens.
+    fn status_of(&self, left: &RegionName, right: &RegionName, relay: &Relay) -> LinkStatus {
+        let is_blocked_back = self.relays.get(&(right.clone(), left.clone())).is_some_and(Relay::is_blocked);
+        let blocked_from = match (relay.is_blocked(), is_blocked_back) {
+            (true, false) => Some(left.to_string()),
+            (false, true) => Some(right.to_string()),
+            (true, true) | (false, false) => None,
+        };
+        LinkStatus {
+            between: [left.to_string(), right.to_string()],
+            blocked: relay.is_blocked() && is_blocked_back,
+            blocked_from,
+            latency_ms: u64::try_from(relay.latency().as_millis()).unwrap_or(u64::MAX),
+            bandwidth_kib: relay.bytes_per_second().map(|bytes| bytes / BYTES_PER_KIB),
+        }
     }
 
     fn rank(&self, region: &RegionName) -> Option<usize> {

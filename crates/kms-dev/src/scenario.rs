@@ -168,7 +168,7 @@ impl Timed {
     /// Returns the Region that the fault strikes, if it is one Region.
     fn region(&self) -> Option<&str> {
         match &self.fault {
-            ChaosRequest::Isolate { region } => Some(region),
+            ChaosRequest::Isolate { region } | ChaosRequest::Block { region, .. } => Some(region),
             ChaosRequest::Calls(calls) => Some(&calls.region),
             fault => fault.process(),
         }

@@ -179,6 +179,35 @@ async fn partitions_block_exactly_the_links_between_groups() {
     assert!(blocked(&links).is_empty(), "a refused request changes nothing");
 }
 
+/// Opens a connection from one Region to another, and sends a byte.
+async fn dial(links: &Links, from: &str, to: &str) -> TcpStream {
+    let mut socket = TcpStream::connect(links.address(&name(from), &name(to)).unwrap()).await.unwrap();
+    socket.write_all(b"x").await.unwrap();
+    socket
+}
+
+#[tokio::test]
+async fn a_block_stops_only_the_connections_to_a_region() {
+    let links = three_regions().await;
+    let one_way = || -> Vec<String> { links.status().into_iter().filter_map(|link| link.blocked_from).collect() };
+
+    links.block("us-east-1", Some("eu-west-1")).unwrap();
+    assert!(is_silent(&mut dial(&links, "eu-west-1", "us-east-1").await).await);
+    let mut opposite = dial(&links, "us-east-1", "eu-west-1").await;
+    assert_eq!(tokio::time::timeout(DEADLINE, opposite.read_u8()).await.unwrap().unwrap(), b'x');
+    assert_eq!(one_way(), ["eu-west-1"]);
+    assert!(blocked(&links).is_empty());
+
+    links.block("eu-west-1", None).unwrap();
+    assert_eq!(one_way(), ["ap-southeast-1"]);
+    assert_eq!(blocked(&links), ["us-east-1/eu-west-1"]);
+
+    links.heal();
+    assert_eq!(links.block("us-east-1", Some("us-east-1")), Err(LinkError::NamedTwice("us-east-1".to_owned())));
+    assert!(matches!(links.block("us-east-1", Some("mars-1")), Err(LinkError::UnknownRegion { .. })));
+    assert!(one_way().is_empty(), "a refused request changes nothing");
+}
+
 #[tokio::test]
 async fn latency_and_bandwidth_are_set_for_all_links_or_for_one() {
     let mut links = three_regions().await;
@@ -326,6 +355,32 @@ async fn control_socket_is_private_and_refuses_nonsense() {
     let mut answer = String::new();
     tokio::time::timeout(DEADLINE, raw.read_to_string(&mut answer)).await.unwrap().unwrap();
     assert!(answer.contains("\"outcome\":\"refused\""), "{answer}");
+}
+
+#[tokio::test]
+async fn commands_beyond_the_limit_of_connections_wait_for_their_turn() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("control.sock");
+    let (_socket, mut calls) = chaos_socket::listen(&path).unwrap();
+    let count = chaos_socket::CONNECTIONS_MAX + 8;
+    let commands = (0..count).map(|_| chaos_socket::call(&path, &ChaosRequest::Reset));
+
+    let serving = async {
+        let mut waiting = Vec::new();
+        for received in 1..=count {
+            waiting.push(calls.recv().await.unwrap());
+            if received >= chaos_socket::CONNECTIONS_MAX {
+                for call in waiting.drain(..) {
+                    call.reply.send(ChaosReply::Done { message: "done".to_owned() }).unwrap();
+                }
+            }
+        }
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        replies = futures::future::try_join_all(commands) => assert_eq!(replies.unwrap().len(), count),
+        () = serving => {}
+    }
 }
 
 #[test]

@@ -154,7 +154,8 @@ impl Drill {
             self.plan_rotation(&to).await?;
         }
         let keys = if scope.all_keys { ", and all keys leave it" } else { "" };
-        let question = format!("Begin a drill in which you cut {from} off from its clients{keys}?");
+        let cut_from = if cut == Cut::Block { "the other Regions" } else { "its clients" };
+        let question = format!("Begin a drill in which you cut {from} off from {cut_from}{keys}?");
         self.question = (!self.stage.host.is_development()).then_some(question);
         self.plan = Plan::RegionLoss { fault: Fault::new(&self.stage, from, cut), to, scope };
         Ok(())

@@ -69,6 +69,7 @@ impl Fault {
                 let text = match self.cut {
                     Cut::Kill => "is killed",
                     Cut::Isolate => "is cut off from all other Regions",
+                    Cut::Block => "accepts no connection from another Region",
                     Cut::Pause => "is frozen",
                 };
                 self.journal.step_at(at, "cut off", format!("{} {text}.", self.region));
@@ -77,6 +78,11 @@ impl Fault {
             Hand::Operator(timeout) => {
                 let how = match self.cut {
                     Cut::Kill | Cut::Isolate => format!("kill its node ({KILL}), or disconnect its machine"),
+                    Cut::Block => {
+                        "let its firewall drop the packets that other Regions send to its gRPC port, also those \
+                                   of open connections"
+                            .to_owned()
+                    }
                     Cut::Pause => format!("freeze its node ({FREEZE})"),
                 };
                 self.journal.say(&format!(
@@ -126,7 +132,7 @@ impl Fault {
             Hand::Own(host) => {
                 let text = match self.cut {
                     Cut::Kill => "is started again",
-                    Cut::Isolate => "is connected again",
+                    Cut::Isolate | Cut::Block => "is connected again",
                     Cut::Pause => "runs again",
                 };
                 self.journal.step("healed", format!("{} {text}.", self.region));
@@ -137,6 +143,7 @@ impl Fault {
                     Cut::Kill | Cut::Isolate => {
                         "start its node (systemctl start meridian-node), or connect its machine"
                     }
+                    Cut::Block => "remove that rule from its firewall",
                     Cut::Pause => "let its node continue (systemctl kill --signal CONT meridian-node)",
                 };
                 self.journal.say(&format!(

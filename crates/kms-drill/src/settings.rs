@@ -45,6 +45,8 @@ pub enum Cut {
     Kill,
     /// Its links to all other Regions are blocked.
     Isolate,
+    /// The connections that other Regions open to it are blocked. Its own still work.
+    Block,
     /// Its process is frozen, so it accepts connections and never answers.
     Pause,
 }

@@ -150,9 +150,12 @@ class Cluster:
 
     @contextmanager
     def fault(self, name: str, region: str | None = None, **keys: str | float | Sequence[str]) -> Iterator[None]:
-        """Causes a fault for the length of a `with` block. Its name and keys are those of a scenario's step."""
+        """Causes a fault for the length of a `with` block. Its name and keys are those of a scenario's step.
+
+        `from_` is the key `from`, which is a keyword of Python.
+        """
         step = {"fault": name, "region": region, **keys}
-        step = {key: value for key, value in step.items() if value is not None}
+        step = {key.removesuffix("_"): value for key, value in step.items() if value is not None}
         self._begin_fault()
         self._control("begin", step)
         try:

@@ -113,7 +113,12 @@ mod tests {
         assert_eq!(begin(r#"{"fault": "kill", "region": "eu-west-1"}"#), Ok(kill.clone()));
         let timed = begin(r#"{"fault": "kill", "region": "eu-west-1", "for": "2s"}"#);
         assert_eq!(timed, Ok(ChaosRequest::Timed { fault: Box::new(kill), ms: 2_000 }));
+        let block = ChaosRequest::Block { region: "eu-west-1".to_owned(), from: Some("us-east-1".to_owned()) };
+        assert_eq!(begin(r#"{"fault": "block", "region": "eu-west-1", "from": "us-east-1"}"#), Ok(block));
         for (body, expected) in [
+            (r#"{"fault": "block", "region": "eu-west-1", "from": "eu-west-1"}"#, "eu-west-1 is named twice"),
+            (r#"{"fault": "block", "from": "mars-1"}"#, "there is no Region mars-1"),
+            (r#"{"fault": "isolate", "from": "eu-west-1"}"#, "`isolate` takes no `from`"),
             (r#"{"fault": "explode"}"#, "`explode` is none of"),
             (r#"{"fault": "kill", "ms": 3}"#, "`kill` takes no `ms`"),
             (r#"{"fault": "kill", "zone": "a"}"#, "unknown field `zone`"),

@@ -27,11 +27,12 @@ const LATENCY_MS_MAX: u64 = 10_000;
 const KIB_MAX: u64 = 10_000_000;
 
 /// Each fault with the keys that it takes besides `at` and `for`.
-const FAULTS: [(&str, &[&str]); 12] = [
+const FAULTS: [(&str, &[&str]); 13] = [
     ("kill", &["region"]),
     ("pause", &["region"]),
     ("destroy-disk", &["region"]),
     ("isolate", &["region"]),
+    ("block", &["region", "from"]),
     ("partition", &["groups"]),
     ("latency", &["ms", "between"]),
     ("bandwidth", &["kib", "between"]),
@@ -66,6 +67,7 @@ struct Step {
     #[serde(rename = "for")]
     length: Option<Text>,
     region: Option<Text>,
+    from: Option<Text>,
     groups: Option<Text>,
     between: Option<Spanned<[String; 2]>>,
     ms: Option<Spanned<u64>>,
@@ -183,6 +185,12 @@ impl Reader<'_> {
             "kill" => ChaosRequest::Kill { region },
             "pause" => ChaosRequest::Pause { region },
             "isolate" => ChaosRequest::Isolate { region },
+            "block" => {
+                if let Some(from) = &step.from {
+                    self.distinct(from, &[region.clone(), from.get_ref().clone()])?;
+                }
+                ChaosRequest::Block { region, from: step.from.as_ref().map(|from| from.get_ref().clone()) }
+            }
             "destroy-disk" if self.setting.regions.len() >= crate::lost_disk::REGIONS_MIN => {
                 ChaosRequest::DestroyDisk { region }
             }
@@ -234,7 +242,11 @@ impl Reader<'_> {
         }
         if kind == "rotate" {
             let in_force = faults.iter().filter(|timed| timed.period().contains(&at));
-            let lost = in_force.filter(|timed| !matches!(timed.fault, ChaosRequest::Calls(_))).find_map(Timed::region);
+            // After these faults the other Regions still reach the Region, directly or through a relay.
+            let is_reached = |timed: &Timed| {
+                matches!(timed.fault, ChaosRequest::Calls(_) | ChaosRequest::Block { from: Some(_), .. })
+            };
+            let lost = in_force.filter(|timed| !is_reached(timed)).find_map(Timed::region);
             let (key, holders) = self.key(table)?;
             let without = lost.filter(|lost| holders.iter().any(|holder| holder == lost));
             return Ok((at, Action::Rotate { key, without: without.and_then(|lost| RegionName::parse(lost).ok()) }));
@@ -285,6 +297,7 @@ impl Reader<'_> {
         let present = [
             ("for", place(&step.length)),
             ("region", place(&step.region)),
+            ("from", place(&step.from)),
             ("groups", place(&step.groups)),
             ("between", place(&step.between)),
             ("ms", place(&step.ms)),

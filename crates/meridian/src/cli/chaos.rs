@@ -28,14 +28,17 @@ Examples:
   meridian chaos restart us-east-1                  start it again
   meridian chaos destroy-disk us-east-1             it starts empty and restores itself
   meridian chaos isolate eu-west-1                  disconnect it from all other Regions
+  meridian chaos block eu-west-1                    no Region can connect to it, but it can to them
+  meridian chaos block eu-west-1 --from us-east-1   only us-east-1 cannot connect to it
   meridian chaos partition 'us-east-1,eu-west-1|ap-southeast-1'
   meridian chaos latency 80ms                       every answer between Regions takes 160 ms more
   meridian chaos latency 0ms --between us-east-1 eu-west-1
   meridian chaos bandwidth 300                      300 KiB per second in each direction
   meridian chaos reset                              end every fault, and start dead Regions
 
-A partition discards data without an error, like a real one. Like latency and bandwidth, it is
-between Regions. delay, throttle, fail, silence and lose-answers are between clients and a Region.")]
+isolate, block and partition discard data without an error, like a firewall. They, latency and
+bandwidth are between Regions. delay, throttle, fail, silence and lose-answers are between clients
+and a Region.")]
 pub(crate) struct ChaosArgs {
     #[command(subcommand)]
     command: ChaosCommand,
@@ -129,6 +132,16 @@ enum Request {
         #[command(flatten)]
         length: Length,
     },
+    /// Block the connections that other Regions open to a Region. Its own connections still work.
+    Block {
+        /// Region.
+        region: String,
+        /// Only the connections that this Region opens.
+        #[arg(long, value_name = "REGION")]
+        from: Option<String>,
+        #[command(flatten)]
+        length: Length,
+    },
     /// Disconnect groups of Regions from each other: A,B|C
     Partition {
         /// Names of Regions, with a comma between two of a group and `|` between two groups.
@@ -159,7 +172,7 @@ enum Request {
     Silence(Calls),
     /// Carry out calls to a Region, and close their connections without the answers.
     LoseAnswers(Calls),
-    /// End every isolation, partition and fault for clients. Latency and bandwidth stay.
+    /// End every isolation, block, partition and fault for clients. Latency and bandwidth stay.
     Heal,
     /// End every fault, start dead Regions, and wait until the cluster works. Keys stay as they are.
     Reset,
@@ -224,9 +237,13 @@ pub(crate) fn run(args: ChaosArgs) -> anyhow::Result<()> {
             output::line(output::table(&["REGION", "PROCESS", "PID", "API", "GRPC", "OPERATIONS"], rows));
             output::line("");
             let rows = links.into_iter().map(|link| {
-                let state = if link.blocked { "blocked" } else { "open" };
+                let state = match &link.blocked_from {
+                    Some(from) => format!("blocked from {from}"),
+                    None if link.blocked => "blocked".to_owned(),
+                    None => "open".to_owned(),
+                };
                 let bandwidth = link.bandwidth_kib.map_or_else(|| "-".to_owned(), |kib| format!("{kib} KiB/s"));
-                vec![link.between.join(" <-> "), state.to_owned(), format!("{} ms", link.latency_ms), bandwidth]
+                vec![link.between.join(" <-> "), state, format!("{} ms", link.latency_ms), bandwidth]
             });
             output::line(output::table(&["LINK", "STATE", "ONE-WAY LATENCY", "BANDWIDTH"], rows));
             for fault in faults {
@@ -256,6 +273,7 @@ fn request(command: Request) -> anyhow::Result<ChaosRequest> {
             (ChaosRequest::DestroyDisk { region }, length)
         }
         Request::Isolate { region, length } => (ChaosRequest::Isolate { region }, length),
+        Request::Block { region, from, length } => (ChaosRequest::Block { region, from }, length),
         Request::Partition { groups, length } => (ChaosRequest::Partition { groups: groups_of(&groups) }, length),
         Request::Latency { ms, between, length } => (ChaosRequest::Latency { ms, between: pair(between)? }, length),
         Request::Bandwidth { kib, between, length } => {

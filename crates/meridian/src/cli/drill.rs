@@ -177,6 +177,8 @@ enum Cut {
     Kill,
     /// Its links to all other Regions are blocked. Its process continues.
     Isolate,
+    /// No other Region can connect to it. Its process continues, and its own connections work.
+    Block,
     /// Its process is frozen (SIGSTOP). It accepts connections and never answers.
     Pause,
 }
@@ -197,6 +199,7 @@ pub(crate) fn run(args: DrillArgs) -> anyhow::Result<()> {
             let cut = match cut {
                 Cut::Kill => kms_drill::Cut::Kill,
                 Cut::Isolate => kms_drill::Cut::Isolate,
+                Cut::Block => kms_drill::Cut::Block,
                 Cut::Pause => kms_drill::Cut::Pause,
             };
             (Asked::RegionLoss { from, to, cut, scope: Scope { is_rotating: !no_rotation, all_keys, hold } }, settings)

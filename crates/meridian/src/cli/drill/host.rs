@@ -60,9 +60,10 @@ impl Program {
         let request = match action {
             Action::Begin(Cut::Kill) => ChaosRequest::Kill { region },
             Action::Begin(Cut::Isolate) => ChaosRequest::Isolate { region },
+            Action::Begin(Cut::Block) => ChaosRequest::Block { region, from: None },
             Action::Begin(Cut::Pause) => ChaosRequest::Pause { region },
             Action::End(Cut::Kill) => ChaosRequest::Restart { region },
-            Action::End(Cut::Isolate) => ChaosRequest::Heal,
+            Action::End(Cut::Isolate | Cut::Block) => ChaosRequest::Heal,
             Action::End(Cut::Pause) => ChaosRequest::Resume { region },
             Action::RemoveData => {
                 let data = running.data_dir.join(region).join("data");
