@@ -22,6 +22,15 @@ step_distance() {
   python -m benchmarks.distance "$TARGET/release/meridian"
 }
 
+# Measures a failover in every pattern of broken links, at a round trip of 100 ms. Takes 5 min.
+# Run it after a change of elections, relays or `promote`. Needs /dev/net/tun.
+step_links() {
+  firewall_tools
+  python_environment
+  step_release
+  python -m benchmarks.broken_links "$TARGET/release/meridian"
+}
+
 # Operates a cluster with MERIDIAN_KEYS (100000) multi-Region keys. Takes about 50 min.
 # Run it after a change of the store, snapshots, or work for every key.
 step_size() {

@@ -30,6 +30,19 @@ fault_suite() {
     cargo test --workspace --features slow --test "$2" -- --nocapture --test-threads=1 "${@:3}"
 }
 
+# Drops large packets between Regions with nftables, in network namespaces. Takes 2 min.
+# Run it after a change of elections, or of messages between Regions. Needs /dev/net/tun.
+step_packets() {
+  firewall_tools
+  python_environment
+  debug_binary
+  python -m acceptance.large_packets "$TARGET/debug/meridian"
+}
+
+firewall_tools() {
+  type ip nft >/dev/null 2>&1 || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2 nftables; }
+}
+
 # Runs three short seeds of the step disasters: with `backup.self_restore`, without it, and with a
 # control log that goes back.
 # Run it after a change of Raft, the store, backups or the audit log.

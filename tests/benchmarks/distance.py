@@ -9,32 +9,16 @@ import sys
 import time
 
 from harness.alone import alone
-from harness.checks import claim, equal, eventually, run
+from harness.checks import claim, equal, run
 from harness.cluster import output_of
 from harness.continents import HOSTS, Continents, Links
-from harness.load import for_each, metric
+from harness.load import for_each
 from harness.regions import AP, EU, US
 
 # The Regions of the README.
 REAL = Links(us_eu=70, eu_ap=170, us_ap=220, jitter=0.1, loss=0.01)
 WORST = Links(us_eu=350, eu_ap=350, us_ap=350, jitter=0.1, loss=0.01)
 EVEN = Links(us_eu=100, eu_ap=100, us_ap=100)
-
-
-def replicated_key(cluster: Continents, primary: str = US) -> str:
-    kms = cluster.kms(primary)
-    key = eventually("a key", lambda: kms.create_key(MultiRegion=True))["KeyMetadata"]["KeyId"]
-    for region in HOSTS.keys() - {primary}:
-        kms.replicate_key(KeyId=key, ReplicaRegion=region)
-        replica = cluster.kms(region)
-        eventually("the replica", lambda replica=replica: replica.describe_key(KeyId=key)["KeyMetadata"]["Enabled"])
-    return key
-
-
-def leader(cluster: Continents) -> str:
-    return eventually(
-        "a leader", lambda: next((it for it in HOSTS if metric(cluster, it, "meridian_raft_is_leader")), None)
-    )
 
 
 def drill(cluster: Continents, lost: str, *arguments: str) -> None:
@@ -59,7 +43,7 @@ def drill(cluster: Continents, lost: str, *arguments: str) -> None:
 def drills_pass(links: Links) -> None:
     with Continents(sys.argv[1], links, EU) as cluster:
         cluster.start(*HOSTS)
-        key, policy = replicated_key(cluster), cluster.directory / "drills.json"
+        key, policy = cluster.replicated_key(), cluster.directory / "drills.json"
         policy.write_text(
             json.dumps({"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "kms:*", "Resource": "*"}})
         )
@@ -86,7 +70,7 @@ def the_drills_pass_at_350_ms_with_jitter_and_lost_packets() -> None:
 def no_create_key_of_256_clients_fails_at_a_follower() -> None:
     with Continents(sys.argv[1], EVEN, EU) as cluster:
         cluster.start(*HOSTS)
-        equal(leader(cluster), US)
+        equal(cluster.leader(), US)
         started = time.monotonic()
         answers = for_each(cluster, EU, range(4000), lambda it, _: it.send("CreateKey", {"MultiRegion": True}), 256)
         print(f"        {len(answers) / (time.monotonic() - started):.0f} keys a second")
@@ -100,8 +84,8 @@ def a_key_gets_a_new_primary_region_after_the_leader_is_killed() -> None:
             cluster.start(*HOSTS)
             seconds = []
             for _ in range(5):
-                lost = leader(cluster)
-                key, started = replicated_key(cluster, lost), time.monotonic()
+                lost = cluster.leader()
+                key, started = cluster.replicated_key(lost), time.monotonic()
                 cluster.stop(lost, signal.SIGKILL)
                 cluster.run("promote", key, "--to", US if lost == EU else EU, "--yes")
                 seconds.append(time.monotonic() - started)

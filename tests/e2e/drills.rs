@@ -21,6 +21,23 @@ fn is_kept(report: &Value) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_to_which_no_region_can_connect_is_practised() {
+    let cluster = Cluster::start();
+    let key_id = key_everywhere(&cluster).await;
+    let leader = cluster.leader().await;
+    if leader != US {
+        drop(cluster.cli_async(&["promote", &key_id, "--to", &leader, "--yes"]).await.done());
+    }
+
+    let to = if leader == EU { AP } else { EU };
+    let drill = ["drill", "region-loss", "--key", &key_id, "--from", &leader, "--to", to, "--cut", "block"];
+    let more = ["--measure", "1s", "--within", "1m", "--output", "json"];
+    let report = cluster.cli_async(&[&drill[..], &more].concat()).await.done().json();
+    assert!(report["passed"] == true && is_kept(&report), "{report}");
+    assert!(report["steps"].to_string().contains("accepts no connection from another Region"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_region_is_practised_and_the_signed_report_cannot_be_changed() {
     let cluster = Cluster::start();
     let key_id = key_everywhere(&cluster).await;

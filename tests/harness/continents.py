@@ -9,6 +9,7 @@ import heapq
 import itertools
 import os
 import random
+import re
 import select
 import socket
 import struct
@@ -17,8 +18,10 @@ import time
 from dataclasses import dataclass
 from multiprocessing import Process
 
-from .cluster import die_with_parent
+from .checks import eventually
+from .cluster import COMMAND_SECONDS, die_with_parent
 from .installed import Installed
+from .load import metric
 from .regions import AP, EU, US
 
 HOSTS = {US: "10.77.0.1", EU: "10.77.0.2", AP: "10.77.0.3"}
@@ -45,6 +48,11 @@ class Links:
 
 def _ip(*words: str) -> None:
     subprocess.run(["ip", *words], check=True, timeout=30)
+
+
+def _nft(region: str, script: str) -> str:
+    command = ["ip", "netns", "exec", region, "nft", "--file", "-"]
+    return subprocess.run(command, input=script, stdout=subprocess.PIPE, text=True, check=True, timeout=30).stdout
 
 
 def _device(name: str, address: str, namespace: str | None) -> int:
@@ -108,3 +116,51 @@ class Continents(Installed):
                 node = [self.binary, "node", "--config", str(self.directory / region / "node.toml")]
                 command = ["ip", "netns", "exec", region, *node]
                 self.nodes[region] = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent)
+
+    def leader(self) -> str:
+        """Waits until a Region leads, and returns it."""
+        return eventually(
+            "a leader",
+            lambda: next((region for region in HOSTS if metric(self, region, "meridian_raft_is_leader")), None),
+        )
+
+    def replicated_key(self, primary: str = US) -> str:
+        """Creates a key that is enabled in every Region."""
+        kms = self.kms(primary)
+        key = eventually("a key", lambda: kms.create_key(MultiRegion=True))["KeyMetadata"]["KeyId"]
+        for region in HOSTS.keys() - {primary}:
+            kms.replicate_key(KeyId=key, ReplicaRegion=region)
+            replica = self.kms(region)
+            eventually("the replica", lambda replica=replica: replica.describe_key(KeyId=key)["KeyMetadata"]["Enabled"])
+        return key
+
+    def succeeds(self, *arguments: str) -> bool:
+        """Runs an operator's command, and returns whether it exits with code 0."""
+        command = [self.binary, *arguments, "--cluster", self.file]
+        return subprocess.run(command, capture_output=True, timeout=COMMAND_SECONDS).returncode == 0
+
+    def move(self, key: str, to: str) -> None:
+        """Repeats `meridian promote` until the Region `to` reports that it is the key's primary Region."""
+        kms = self.kms(to)
+
+        def has_moved() -> bool:
+            self.succeeds("promote", key, "--to", to, "--yes")
+            described = kms.describe_key(KeyId=key)["KeyMetadata"]
+            return described["MultiRegionConfiguration"]["PrimaryKey"]["Region"] == to
+
+        eventually(f"the key moves to {to}", has_moved)
+
+    def drop(self, sender: str, receiver: str, match: str) -> None:
+        """Drops the packets from one Region to another that an expression of nftables matches."""
+        chain = f"type filter hook input priority 0; ip saddr {HOSTS[sender]} {match} counter drop;"
+        _nft(receiver, f"table ip faults {{ chain input {{ {chain} }}; }}")
+
+    def dropped(self, receiver: str) -> int:
+        """Returns the number of packets to a Region that its rules have dropped."""
+        return sum(map(int, re.findall(r"counter packets (\d+)", _nft(receiver, "list ruleset"))))
+
+    def heal(self) -> None:
+        """Removes the rules of `drop`, and waits until the cluster is healthy."""
+        for region in HOSTS:
+            _nft(region, "flush ruleset")
+        eventually("the cluster is healthy", lambda: self.succeeds("status"))
