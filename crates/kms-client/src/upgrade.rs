@@ -78,7 +78,7 @@ pub struct Finished {
 /// Fails when no Region answers.
 pub async fn plan(client: &Client, without: &[RegionName]) -> Result<Plan> {
     let answers = any_answered(client.statuses().await?)?;
-    let described = match newest(&answers) {
+    let described = match newest(&answers, without) {
         None => None,
         Some(region) => {
             let request = DescribeUpgradeRequest { without_regions: without_others(without, &region) };
@@ -193,10 +193,12 @@ impl Plan {
     }
 }
 
-/// Returns the Region whose version reads the highest level, and a witness only if no other Region's does.
-fn newest(answers: &[StatusAnswer]) -> Option<RegionName> {
+/// Returns the Region whose version reads the highest level, and a witness only if no other Region's does. All Regions
+/// outside `without` must reach each other, and an excluded one may answer although it is cut off.
+fn newest(answers: &[StatusAnswer], without: &[RegionName]) -> Option<RegionName> {
     let levels = answered(answers).filter_map(|(region, status)| {
-        Some(((status.readable_format_level?, status.role != crate::Role::Witness), region))
+        let rank = (status.readable_format_level?, status.role != crate::Role::Witness, !without.contains(region));
+        Some((rank, region))
     });
     levels.max_by_key(|(level, _)| *level).map(|(_, region)| region.clone())
 }
@@ -272,6 +274,17 @@ Finishing the upgrade switches on:
   level 3  Feature 3.
 `meridian upgrade finish` does this. Until then, each Region can return to the version from which it came.";
         assert_eq!(plan.sentences().join("\n"), expected);
+    }
+
+    #[test]
+    fn an_excluded_region_is_not_asked_although_it_answers() {
+        let regions = ["us-east-1", "eu-west-1", "eu-west-2"].map(|name| RegionName::parse(name).unwrap());
+        let status =
+            RegionStatus { readable_format_level: Some(6), role: crate::Role::Full, ..RegionStatus::default() };
+        let answers = regions.clone().map(|region| (region, Ok(status.clone())));
+        for excluded in regions {
+            assert_ne!(newest(&answers, std::slice::from_ref(&excluded)).unwrap(), excluded);
+        }
     }
 
     #[test]
