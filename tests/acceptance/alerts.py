@@ -99,7 +99,8 @@ def a_leader_without_a_majority_is_no_leader() -> None:
     everyone = [US, EU, AP, WITNESS]
     cluster.run("chaos", "partition", "|".join(everyone))
     cut_off = [alert for region in everyone for alert in unreachable(region, *everyone)]
-    reaches(everyone, [("MeridianNoLeader", "", ""), *cut_off])
+    cannot_commit = [("MeridianRegionUnhealthy", region, "") for region in everyone]
+    reaches(everyone, [("MeridianNoLeader", "", ""), *cut_off, *cannot_commit])
     cluster.run("chaos", "heal")
     reaches(everyone, [])
 

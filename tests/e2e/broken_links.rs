@@ -1,6 +1,6 @@
 //! Regions whose own link is broken work together through a Region that reaches both. Slow links are reported.
 
-use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, eventually, keys};
+use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, eventually, http1, keys};
 
 const SA: &str = "sa-east-1";
 
@@ -27,14 +27,41 @@ async fn proposals_and_rotations_are_relayed_when_no_region_reaches_all_others()
         assert_eq!(keys::decrypt(&replica, &keys::encrypt(&primary, &key_id, b"text").await).await, b"text");
     }
     let status = cluster.cli_async(&["status"]).await;
-    assert_ne!(status.code, 0, "the leader's broken link is still reported: {status:?}");
+    assert_eq!(status.code, 0, "every Region can commit: {status:?}");
+    for (from, to) in pairs {
+        assert!(status.stdout.contains(&format!("{from} cannot connect to {to}")), "{status:?}");
+    }
 
     cluster.chaos(&["heal"]).await;
-    let is_healthy = || async { (cluster.cli_async(&["status"]).await.code == 0).then_some(()) };
+    let is_healthy = || async {
+        let status = cluster.cli_async(&["status"]).await;
+        (status.code == 0 && !status.stdout.contains("cannot connect")).then_some(())
+    };
     eventually("the direct links are back", is_healthy).await;
     for (region, _) in pairs {
         keys::create_primary(&cluster.direct(region)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_cannot_commit_is_a_finding_that_names_the_link() {
+    let cluster = Cluster::start();
+    let leader = cluster.leader().await;
+    let follower = [US, EU].into_iter().find(|region| *region != leader).unwrap();
+    cluster.chaos(&["isolate", follower]).await;
+
+    let link = format!("{follower} cannot connect to {leader}");
+    let is_reported = || async {
+        let status = cluster.cli_async(&["status"]).await;
+        (status.stdout.contains(&link) && status.stdout.contains("#cannot-commit")).then_some(status)
+    };
+    let status = eventually("the finding", is_reported).await;
+    assert!(status.code != 0 && status.stdout.contains(&format!("work, but not in {follower}")), "{status:?}");
+    let metrics = http1::get(&cluster.operations(follower), "/metrics").await.body;
+    assert!(String::from_utf8(metrics).unwrap().contains("\nmeridian_commit_blocked 1"));
+
+    cluster.chaos(&["heal"]).await;
+    eventually("the finding ends", || async { (cluster.cli_async(&["status"]).await.code == 0).then_some(()) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -50,7 +50,7 @@ pub struct Status {
     pub regions: Vec<StatusAnswer>,
     /// How many Regions have answered.
     pub regions_up: usize,
-    /// Whether a Region leads and a majority takes part in elections.
+    /// Whether a Region leads, a majority takes part in elections, and a Region that answers can commit.
     pub control_changes_work: bool,
     /// How many more Regions may be lost before no majority is left.
     pub can_lose_before_control_changes_stop: usize,
@@ -67,7 +67,7 @@ pub struct Status {
     pub keys_enabled_only_in: Option<BTreeMap<String, u64>>,
     /// Multi-Region keys whose primary Region is unreachable; `None` if that is unknown.
     pub keys_with_unreachable_primary: Option<u64>,
-    /// Regions that the leader does not reach.
+    /// Regions that the leader does not reach, not even through a relay.
     pub cut_off_regions: Vec<String>,
     /// Regions that answer and do not belong to the leader's group.
     pub regions_in_other_groups: Vec<String>,
@@ -140,9 +140,10 @@ impl Status {
         Self::of(answers, Redundancy(copies))
     }
 
-    fn of(answers: Vec<StatusAnswer>, redundancy: Redundancy) -> Self {
+    fn of(mut answers: Vec<StatusAnswer>, redundancy: Redundancy) -> Self {
+        verdict::advise_empty_nodes(&mut answers);
         let mut outlook = Outlook::of(&answers, redundancy);
-        let control_changes_work = outlook.group.leader.is_some() && outlook.group.spare().is_some();
+        let control_changes_work = outlook.group.commits();
         let mut problem = silence(&answers).or_else(|| outlook.problem());
         let is_starting = (problem.is_some() || !control_changes_work)
             && outlook.group.strangers.is_empty()
@@ -155,7 +156,7 @@ impl Status {
         let down_regions = if is_starting { Vec::new() } else { absence::down(&answers) };
         let notes = [
             absence::sentences(&down_regions),
-            if outlook.group.lacks_majority() { Vec::new() } else { primaries::sentences(&answers) },
+            if outlook.group.has_stopped() { Vec::new() } else { primaries::sentences(&answers) },
             backup_folder::sentences(&answers, is_starting),
             deletions::sentences(&answers),
             audit_log::sentences(&answers),

@@ -5,10 +5,13 @@
 //! and have no rules of their own. A Region is healthy if it has none.
 
 mod condition;
+mod control_log;
 mod folder;
 mod second_copy;
 
-pub use condition::{BackupGap, Condition, Distrust, Folder, Listener, Missing, Start, Trust};
+pub use condition::{
+    BackupGap, Condition, DifferingStates, Distrust, Folder, Listener, Missing, Obstacle, Start, Trust,
+};
 
 use crate::control::{FileKind, FormatLevel};
 
@@ -42,6 +45,8 @@ pub struct Finding {
 }
 
 impl Finding {
+    /// The name of the finding of a Region that can make no shared change.
+    pub const CANNOT_COMMIT: &str = "cannot-commit";
     /// The name of the finding that an expired lease causes.
     pub const LEASE_EXPIRED: &str = "lease-expired";
     /// The name of the finding of an empty node that founds no cluster beside its installation's folder.
@@ -85,6 +90,7 @@ pub fn findings(condition: &Condition) -> Vec<Finding> {
         of_founding,
         of_clones,
         of_membership,
+        control_log::findings,
         of_start,
         of_requests,
         of_certificates,
@@ -123,8 +129,8 @@ fn of_founding(it: &Condition) -> Vec<Finding> {
             "{region} has an empty store, but its backup folder has files of this installation. So it does not create a new cluster."
         );
         let step = format!(
-            "Mount the data volumes, and restart the nodes. If the volumes are lost, restore the cluster: meridian \
-             restore {directory} --identity FILE --to {region} --new-cluster"
+            "Mount the data volumes, and restart the nodes. If those of all Regions are lost, restore the cluster: \
+             meridian restore {directory} --identity FILE --to {region} --new-cluster"
         );
         Finding::new(Finding::NOT_FOUNDED, Impact::Unready, cause, step)
     });

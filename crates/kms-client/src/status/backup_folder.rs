@@ -29,8 +29,8 @@ fn of_region(status: &RegionStatus) -> Vec<String> {
         sentences.push(format!("{region} has merged its backup folder ({}): {}.", time(merge.at_ms), merge.summary));
         sentences.extend(merge.problems.iter().map(|problem| format!("Not merged in {region}: {problem}.")));
     }
-    // That finding has the advice.
-    if status.has_finding(Finding::INCOMPLETE) {
+    // Those findings have the advice.
+    if status.has_finding(Finding::INCOMPLETE) || status.has_finding(Finding::NOT_FOUNDED) {
         return sentences;
     }
     if !folder.foreign_generations.is_empty() {

@@ -14,8 +14,14 @@ pub(super) struct Group {
     pub(super) leader: Option<String>,
     /// Whether the leader's heartbeats get no answer in time from a majority. It accepts no change then.
     is_stalled: bool,
-    /// Regions that the leader does not reach.
+    /// Regions that the leader does not reach, not even through a relay.
     pub(super) cut_off: Vec<String>,
+    /// Regions that report that they can make no shared change.
+    blocked: Vec<String>,
+    /// Whether all that answer do.
+    are_all_blocked: bool,
+    /// The broken links that a third Region replaces, by the calling and the called Region.
+    relayed: Vec<(String, String)>,
     /// Regions that answer and do not belong to the leader's group.
     pub(super) strangers: Vec<String>,
     /// Regions that give no vote because their disks are empty.
@@ -28,11 +34,15 @@ pub(super) struct Group {
     second_hand: Vec<String>,
 }
 
-/// Returns the Region that knows most: the newest leader, or else the one that has applied most.
+/// Returns the Region that knows most: the newest leader, or else one that follows it, or the one that has applied most.
 pub(super) fn best_informed(answers: &[StatusAnswer]) -> Option<&RegionStatus> {
     let answered = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     // A deposed leader that is cut off may still call itself one; the later term is right.
-    answered.max_by_key(|it| (it.group_epoch, leads(it).then_some(it.term), it.applied_index))
+    answered.max_by_key(|status| {
+        let follows_a_leader = !status.leader_region.is_empty() && !status.joining;
+        let term = (leads(status) || follows_a_leader).then_some(status.term);
+        (status.group_epoch, term, leads(status), status.applied_index)
+    })
 }
 
 /// Returns whether a Region has an empty disk and has applied no entry.
@@ -62,6 +72,11 @@ fn is_stalled(leader: &RegionStatus) -> bool {
     silence >= lease && is_slow && in_time * 2 < voters().count()
 }
 
+fn relayed_links(status: &RegionStatus) -> impl Iterator<Item = (String, String)> {
+    let relayed = status.peers.iter().filter(|peer| peer.relayed && !peer.reachable);
+    relayed.map(|peer| (status.region.clone(), peer.region.clone()))
+}
+
 impl Group {
     pub(super) fn of(answers: &[StatusAnswer]) -> Self {
         let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
@@ -87,7 +102,8 @@ impl Group {
             Voters { all, living: others + usize::from(!best.joining) }
         });
         let leading = best.filter(|best| leads(best));
-        let cut_off = voting().filter(|peer| leading.is_some() && !peer.reachable).map(|peer| peer.region.clone());
+        let cut_off = voting().filter(|peer| leading.is_some() && !peer.reachable && !peer.relayed);
+        let blocked = names(&RegionStatus::cannot_commit);
         let silent = answers.iter().map(|(region, _)| region.to_string()).filter(|it| is_silent(it));
         let (second_hand, unknown) = silent.partition(|it| is_reached(it));
         Self {
@@ -95,7 +111,10 @@ impl Group {
             leader,
             // The only voter sends no heartbeats.
             is_stalled: leading.is_some_and(is_stalled) && voters.is_some_and(|voters| voters.all > 1),
-            cut_off: cut_off.collect(),
+            cut_off: cut_off.map(|peer| peer.region.clone()).collect(),
+            are_all_blocked: !blocked.is_empty() && blocked.len() == answered.len(),
+            blocked,
+            relayed: answered.iter().flat_map(|status| relayed_links(status)).collect(),
             strangers: names(&|status| leading.is_some_and(|leader| is_stranger(status, leader))),
             empty: names(&|status| status.doubt == Some(Doubt::NewDisk)),
             is_blank: best.is_some() && answered.iter().all(|status| is_blank(status)),
@@ -112,6 +131,16 @@ impl Group {
     /// Returns whether Regions answer, and too few of them take part in elections.
     pub(super) fn lacks_majority(&self) -> bool {
         self.voters.is_some() && self.spare().is_none()
+    }
+
+    /// Returns whether no Region that answers can make a shared change, and an election will not repair that in a moment.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.lacks_majority() || self.is_stalled || self.are_all_blocked
+    }
+
+    /// Returns whether a Region that answers can make a shared change now.
+    pub(super) fn commits(&self) -> bool {
+        self.leader.is_some() && self.spare().is_some() && !self.has_stopped()
     }
 
     /// Returns the first problem of the group; `None` if there is none.
@@ -153,6 +182,12 @@ impl Group {
                 "Shared changes (replicas, rotations, promotions) have stopped: no majority answers the leader's \
                  heartbeats in time."
                     .to_owned()
+            }
+            (Some(_), true) if self.are_all_blocked => {
+                "Shared changes (replicas, rotations, promotions) have stopped in the Regions that answer.".to_owned()
+            }
+            (Some(_), true) if !self.blocked.is_empty() => {
+                format!("Shared changes work, but not in {}.", self.blocked.join(" and "))
             }
             (Some(0), true) => format!(
                 "Shared changes work with {living} of {all} Regions; no further Region can be lost before they stop."
@@ -200,6 +235,12 @@ impl Group {
                 "No key can move without a majority. Start or reconnect {}. After a permanent loss, \
                  `meridian recover plan` shows how the cluster continues. See docs/outages.md.",
                 self.unknown.join(" or ")
+            ));
+        }
+        for (from, to) in &self.relayed {
+            sentences.push(format!(
+                "{from} cannot connect to {to}, and depends on a third Region that relays its calls. See \
+                 docs/alerts.md#two-regions-do-not-reach-each-other."
             ));
         }
         if !self.second_hand.is_empty() {

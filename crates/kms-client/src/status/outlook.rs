@@ -245,6 +245,47 @@ mod tests {
     }
 
     #[test]
+    fn a_relayed_link_is_named_with_its_direction_and_is_no_problem() {
+        let outlook = outlook_of(&answers(|statuses| {
+            statuses[0].peers[1].reachable = false;
+            statuses[0].peers[1].relayed = true;
+        }));
+        assert_eq!((outlook.group.spare(), outlook.problem()), (Some(0), None));
+        assert!(outlook.warnings()[0].starts_with("us-east-1 cannot connect to ap-southeast-1"));
+    }
+
+    #[test]
+    fn shared_changes_work_only_in_the_regions_that_can_commit() {
+        let finding = Finding { name: "cannot-commit".to_owned(), ..Finding::default() };
+        let one = outlook_of(&answers(|statuses| statuses[1].findings = Some(vec![finding.clone()])));
+        assert_eq!(one.group.headline(), "Shared changes work, but not in eu-west-1.");
+        assert!(one.group.commits() && one.problem().unwrap().contains("eu-west-1 (cannot-commit)"));
+
+        // Before the upgrade is finished, that is no finding yet.
+        let all = outlook_of(&answers(|statuses| {
+            statuses.iter_mut().for_each(|status| status.upcoming_findings = vec![finding.clone()]);
+        }));
+        assert!(all.group.has_stopped() && all.group.headline().contains("have stopped"));
+        assert_eq!(all.problem(), None);
+    }
+
+    #[test]
+    fn an_empty_node_is_told_to_restore_the_cluster_only_if_no_region_has_it() {
+        let advice = |applied_index| {
+            let next_step = "--new-cluster".to_owned();
+            let finding = Finding { name: "not-founded".to_owned(), next_step, ..Finding::default() };
+            let mut answers = answers(|statuses| {
+                statuses[0].applied_index = applied_index;
+                statuses[2].findings = Some(vec![finding.clone()]);
+            });
+            verdict::advise_empty_nodes(&mut answers);
+            outlook_of(&answers).warnings().concat()
+        };
+        assert!(advice(0).contains("--new-cluster"));
+        assert!(!advice(9).contains("--new-cluster") && advice(9).contains("region replace ap-southeast-1"));
+    }
+
+    #[test]
     fn a_region_that_takes_no_part_in_elections_cannot_be_counted_on() {
         let outlook = outlook_of(&answers(|statuses| {
             statuses[0].peers[0].joining = true;

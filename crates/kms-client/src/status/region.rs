@@ -146,6 +146,8 @@ pub struct PeerStatus {
     pub voter: bool,
     /// Whether it answered the last probe.
     pub reachable: bool,
+    /// Whether a third Region relays the calls to it.
+    pub relayed: bool,
     /// Round trip of the last answered probe.
     pub round_trip_us: u64,
     /// The last entry that it reported as applied.
@@ -322,6 +324,7 @@ impl From<pb::PeerStatus> for PeerStatus {
             role: peer.role.into(),
             voter: peer.voter,
             reachable: peer.reachable,
+            relayed: peer.relayed,
             round_trip_us: peer.round_trip_us,
             applied_index: peer.applied_index,
             last_seen_ms: peer.last_seen_ms,

@@ -49,6 +49,12 @@ impl RegionStatus {
         self.verdict().iter().any(|finding| finding.name == name)
     }
 
+    /// Returns whether the Region reports that it can make no shared change, also before the upgrade is finished.
+    pub(crate) fn cannot_commit(&self) -> bool {
+        let name = verdict::Finding::CANNOT_COMMIT;
+        self.has_finding(name) || self.upcoming_findings.iter().any(|finding| finding.name == name)
+    }
+
     /// Returns what an earlier version reports of its condition.
     fn condition(&self) -> Condition {
         let reason = self.doubt_reason.clone().unwrap_or_default();
@@ -98,4 +104,23 @@ pub(super) fn problem(answers: &[StatusAnswer]) -> Option<String> {
 pub(super) fn is_founding_in_doubt(answers: &[StatusAnswer]) -> bool {
     let names = [verdict::Finding::NOT_FOUNDED, verdict::Finding::OTHER_FOUNDING];
     answered(answers).any(|(_, status)| names.iter().any(|name| status.has_finding(name)))
+}
+
+/// Corrects the advice of an empty node that no other Region has reached. It cannot know that its cluster still exists.
+pub(super) fn advise_empty_nodes(answers: &mut [StatusAnswer]) {
+    let Some(living) = answered(answers).find(|(_, status)| status.applied_index > 0) else { return };
+    let living = living.0.to_string();
+
+    for status in answers.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok()) {
+        let region = &status.region;
+        for finding in status.findings.iter_mut().flatten() {
+            if finding.name == verdict::Finding::NOT_FOUNDED {
+                finding.next_step = format!(
+                    "The cluster still exists in {living}, but has not reached this node. Mount its data volume if it has \
+                     one. Otherwise check its links, and whether its certificate has expired or is revoked; its log says why \
+                     the others refuse it. For a revoked one, run: meridian region replace {region}"
+                );
+            }
+        }
+    }
 }

@@ -91,6 +91,7 @@ fn unknown(member: &Member) -> PeerProbe {
         node_id: member.node_id,
         voter: true,
         reachable: false,
+        relayed: false,
         role: None,
         round_trip: None,
         applied: None,

@@ -102,6 +102,8 @@ pub struct PeerProbe {
     pub voter: bool,
     /// Whether it answered the latest probe.
     pub reachable: bool,
+    /// Whether a third member relays the calls to it.
+    pub relayed: bool,
     /// Its part in Raft when it last answered.
     pub role: Option<ControlRole>,
     /// How long its latest answer took.
@@ -157,6 +159,7 @@ impl Inner {
         for peer in &mut peers {
             let mut voters = metrics.membership_config.voter_ids();
             peer.voter = voters.any(|id| id == peer.node_id);
+            peer.relayed = self.links.is_relayed(peer.node_id);
         }
         ControlStatus {
             role,

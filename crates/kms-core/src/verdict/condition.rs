@@ -21,6 +21,10 @@ pub struct Condition {
     pub cloned_regions: Vec<String>,
     /// Why it takes no part in elections.
     pub distrust: Option<Distrust>,
+    /// Why it can make no shared change.
+    pub commit_obstacle: Option<Obstacle>,
+    /// The Regions whose control states differed at its latest comparison.
+    pub differing_states: Option<DifferingStates>,
     /// Whether the other Regions accept its keys.
     pub trust: Trust,
     /// The first step of a start that it has not completed.
@@ -76,6 +80,24 @@ pub enum BackupGap {
     NoFolder,
     /// Its backup folder has this path, and would be lost together with its data.
     OnDataFileSystem(String),
+}
+
+/// What keeps a Region from committing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Obstacle {
+    /// The Region that leads or has led last.
+    pub leader: Option<String>,
+    /// The links that cause it, each from the Region that opens connections to the one that should accept them.
+    pub broken_links: Vec<(String, String)>,
+}
+
+/// Control states that differ after the same entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DifferingStates {
+    /// The Regions that differ from the majority; all that were compared if there is none.
+    pub regions: Vec<String>,
+    /// Whether a majority has the same state, which the others then take.
+    pub has_majority: bool,
 }
 
 /// A listener for callers that has a certificate of its own.

@@ -293,6 +293,7 @@ fn peer_status(peer: &PeerProbe, now: Timestamp) -> pb::PeerStatus {
         node_id: peer.node_id,
         voter: peer.voter,
         reachable: peer.reachable,
+        relayed: peer.relayed,
         round_trip_us: peer.round_trip.map_or(0, micros),
         applied_index: peer.applied.unwrap_or_default(),
         last_seen_ms: peer.last_seen.map(|seen| millis(now.since(seen))),

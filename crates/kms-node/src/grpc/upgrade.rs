@@ -129,6 +129,7 @@ mod tests {
             node_id: 1,
             voter: true,
             reachable,
+            relayed: false,
             role: None,
             round_trip: None,
             applied: None,

@@ -32,6 +32,11 @@ pub(crate) fn scrape(node: &super::handles::Handles) -> String {
 /// Sets the gauges from the node's state. Returns the series of single keys as text.
 fn observe(node: &super::handles::Handles) -> String {
     observe_control_log(&node.control.status(), node.control.leads_a_majority());
+    gauge(
+        "meridian_commit_blocked",
+        "1 while this Region can make no shared change, because of a broken link or the lack of a leader",
+        node.control.commit_obstacle().is_some(),
+    );
     observe_audit(&node.audit.status(), node.audit.mirror.lag());
     // A witness serves no principals, and never takes the lease.
     if !node.is_witness() {
@@ -136,6 +141,11 @@ fn observe_control_log(status: &ControlStatus, leads: bool) {
         "meridian_store_doubtful",
         "1 while this Region distrusts its store and gives no vote",
         status.doubt.is_some(),
+    );
+    gauge(
+        "meridian_control_states_differ",
+        "1 while this Region finds that Regions have different control states after the same entry",
+        status.state_fault.is_some(),
     );
     for peer in &status.peers {
         let region = peer.region.as_str();

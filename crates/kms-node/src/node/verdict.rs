@@ -2,9 +2,11 @@
 
 use super::handles::Handles;
 use super::process::clock_watch;
-use kms_control::{ControlRole, ControlStatus, Doubt};
+use kms_control::{CommitObstacle, ControlRole, ControlStatus, Doubt, StateFault};
 use kms_core::recovery::legacy::presumed_expiries;
-use kms_core::verdict::{self, Condition, Distrust, Finding, Impact, Listener, Missing, Start, Trust};
+use kms_core::verdict::{
+    self, Condition, DifferingStates, Distrust, Finding, Impact, Listener, Missing, Obstacle, Start, Trust,
+};
 use kms_types::Timestamp;
 
 impl Handles {
@@ -50,6 +52,8 @@ impl Handles {
             of_other_founding: status.of_other_founding.iter().map(ToString::to_string).collect(),
             cloned_regions: status.cloned_regions.iter().map(ToString::to_string).collect(),
             distrust: distrust(&status),
+            commit_obstacle: self.control.commit_obstacle().map(obstacle),
+            differing_states: status.state_fault.as_ref().map(differing_states),
             trust: self.trust(),
             start: self.start(&status, is_folder_read.unwrap_or(true)),
             audit_refusal: self.audit.refusal().map(str::to_owned),
@@ -141,6 +145,17 @@ impl Handles {
         ];
         steps.into_iter().find(|(is_pending, _)| *is_pending).map(|(_, step)| step)
     }
+}
+
+fn obstacle(obstacle: CommitObstacle) -> Obstacle {
+    Obstacle {
+        leader: obstacle.leader.map(|region| region.to_string()),
+        broken_links: obstacle.broken_links.iter().map(|(from, to)| (from.to_string(), to.to_string())).collect(),
+    }
+}
+
+fn differing_states(fault: &StateFault) -> DifferingStates {
+    DifferingStates { regions: fault.regions.iter().map(ToString::to_string).collect(), has_majority: fault.decided }
 }
 
 fn distrust(status: &ControlStatus) -> Option<Distrust> {

@@ -449,6 +449,9 @@ pub struct PeerStatus {
     /// round trip; negative if it was behind. Absent if the peer does not report its clock.
     #[prost(sint64, optional, tag = "40")]
     pub clock_ahead_ms: ::core::option::Option<i64>,
+    /// Whether a third Region relays this Region's calls to the peer, because the direct link is broken.
+    #[prost(bool, tag = "41")]
+    pub relayed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListKeysRequest {
