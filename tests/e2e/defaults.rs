@@ -134,12 +134,12 @@ async fn a_folder_beside_the_data_is_a_finding_until_another_volume_is_mounted()
     assert!(until_findings(&cluster, &["not-backed-up"]).await.contains(&advice));
     until_keys_without_backup(&cluster, 1).await;
 
-    assert!(cluster.stop(US).success());
     let Some(_disk) = SmallDisk::over(&folder, "64m") else { return };
-    cluster.start_again(US).await;
     until_findings(&cluster, &[]).await;
     until_keys_without_backup(&cluster, 0).await;
     assert!(check(&cluster).stdout.contains("is correct"));
+    let identity = cluster.directory().join("backup-keys/identity.key");
+    drop(cli::run(&["restore", text(&folder), "--identity", text(&identity), "--verify"]).done());
     cluster.kill(US);
 }
 

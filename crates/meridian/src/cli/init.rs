@@ -184,13 +184,14 @@ fn report(args: &InitArgs, written: &Written) -> anyhow::Result<()> {
     });
     let fit = output::Fit { optional: &["ROLE", "PEER ADDRESS"], least: &[("COPY TO ITS MACHINE", 24)] };
     output::line(fit.table(&["REGION", "ROLE", "PEER ADDRESS", "COPY TO ITS MACHINE", "ENDPOINT"], rows));
-    output::line(written.installation(&args.settings));
 
+    // The mount comes before the installation, which creates the folder and starts the node.
     let site = Site::of(members);
     match backups {
-        Some(backups) => output::line(backups.advice(&args.settings, site)),
-        None => output::line(backups::DECLINED),
+        Some(backups) => output::line(format_args!("\n{}", backups.advice(&args.settings, site))),
+        None => output::line(format_args!("\n{}", backups::DECLINED)),
     }
+    output::line(written.installation(&args.settings));
     output::line(mirror::advice(&args.out, &args.settings, site));
     output::line(args.retention.advice(&args.settings));
     output::line(format_args!(

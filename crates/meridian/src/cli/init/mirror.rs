@@ -41,12 +41,12 @@ pub(super) fn advice(out: &Path, settings: &NodeSettings, site: Site) -> String 
     let files = quoted(&files.to_string_lossy());
     let need = match site {
         Site::OneMachine => "optional, because all addresses are loopback. To start it",
-        Site::Machines => "without it, a lost disk takes the Region's audit log. Start it here",
+        Site::Machines => "without it, a lost disk takes the Region's audit log.\n                  Start it here",
     };
 
     if settings.systemd {
         return format!(
-            "Audit mirror      {need}, as root:\n\
+            "\nAudit mirror      {need}, as root, with the package installed:\n\
              install -m 0600 -o meridian-mirror {files}/* /etc/meridian-mirror\n\
              systemctl enable --now meridian-audit-mirror"
         );
