@@ -28,6 +28,8 @@ pub struct Installed {
     work: PathBuf,
     base: u16,
     nodes: Vec<Node>,
+    /// Whether its `init` was of a version before 1.0, whose files cannot decline backups.
+    has_former_files: bool,
 }
 
 #[derive(Debug)]
@@ -69,7 +71,9 @@ impl Installed {
     pub fn make_with(program: &Path, regions: &[&str], witnesses: &[&str]) -> Self {
         // Versions before 1.0 lack the option, and set up no backups without one.
         let has_option = cli::run_with(program, &["init", "--help"]).stdout.contains("--no-backup");
-        Self::create(program, regions, witnesses, if has_option { &["--no-backup"] } else { &[] })
+        let mut cluster = Self::create(program, regions, witnesses, if has_option { &["--no-backup"] } else { &[] });
+        cluster.has_former_files = !has_option;
+        cluster
     }
 
     /// Creates a cluster with the defaults of `meridian init` and further options, without starting it.
@@ -95,7 +99,7 @@ impl Installed {
             process: None,
         };
         let nodes = nodes.map(node).collect();
-        let cluster = Self { work, base, nodes };
+        let cluster = Self { work, base, nodes, has_former_files: false };
         cluster.init(program, regions.len(), options);
         (0..cluster.nodes.len()).for_each(|index| cluster.bind_to_its_address(index));
         cluster
@@ -141,7 +145,12 @@ impl Installed {
             File::options().create(true).append(true).open(directory.join("node.log")).expect("a file can be made");
         let mut command = Command::new("/bin/sh");
         command.args(["-c", GUARDIAN, "sh"]).arg(&self.work).arg(&self.nodes[index].program);
-        command.args(["node", "--config", "node.toml"]).current_dir(&directory).envs(environment.iter().copied());
+        command.args(["node", "--config", "node.toml"]).current_dir(&directory);
+        // The setting cannot be in the file, because the former version would refuse it after a rollback.
+        if self.has_former_files && self.nodes[index].program == binary::meridian() {
+            command.env("MERIDIAN__BACKUP__REQUIRED", "false");
+        }
+        command.envs(environment.iter().copied());
         command.envs(self.nodes[index].environment.clone());
         command.stdin(Stdio::piped()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
         self.nodes[index].process = Some(command.spawn().expect("a shell can be run"));

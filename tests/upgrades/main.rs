@@ -8,6 +8,7 @@ mod departure;
 mod former_node;
 mod later_use;
 mod load;
+mod new_findings;
 mod outdated;
 #[path = "../chaos/register.rs"]
 #[expect(unused_imports, reason = "its unit tests run with the suite `chaos`")]
@@ -52,6 +53,10 @@ fn main() -> ExitCode {
                     say("upgrades: a node that is replaced during the upgrade loses its certificate");
                     runtime.block_on(departure::is_recorded_when_the_upgrade_is_finished(binary));
                     say("upgrades: a replica that left with its Region does not return in a new cluster");
+                }
+                if level < new_findings::FINDING_FROM {
+                    runtime.block_on(new_findings::begin_when_the_upgrade_is_finished(binary));
+                    say("upgrades: new findings begin with `upgrade finish`, which names them first");
                 }
                 say(&format!("upgrades: {} passed", version.name));
                 tested += 1;
