@@ -1,4 +1,4 @@
-//! The entries that are on their way over a link, by which a slow link is told from a broken one.
+//! The entries that are on their way over a link. They distinguish a slow link from a broken one.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

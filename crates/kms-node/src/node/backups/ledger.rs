@@ -78,7 +78,8 @@ fn merged_key(file: &str) -> Vec<u8> {
 }
 
 fn closed_key(file: FolderFile) -> Vec<u8> {
-    format!("backup/closed/{:016x}.{}", file.generation.id, file.number).into_bytes()
+    let FolderFile { generation: Generation { id, .. }, number, .. } = file;
+    format!("backup/closed/{id:016x}.{number}").into_bytes()
 }
 
 fn second_writer_key(generation: u64) -> Vec<u8> {

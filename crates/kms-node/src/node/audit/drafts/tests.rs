@@ -1,3 +1,5 @@
+//! A request gets exactly one record, wherever a run ends.
+
 use super::*;
 use crate::signatures::RegionSigner;
 use kms_audit::{
