@@ -14,8 +14,9 @@ use crate::operations::create_key::CreateKeyRequest;
 use crate::operations::replicate_key::ReplicateKeyRequest;
 use crate::operations::rotate_key_on_demand::RotateKeyOnDemandRequest;
 use crate::operations::update_primary_region::UpdatePrimaryRegionRequest;
+use crate::promote::BARRIER_DEADLINE;
 use crate::{Caller, Committed, KeyEntry, KmsError, Service};
-use kms_core::control::{ControlBody, ProposalId, Refusal};
+use kms_core::control::{ControlBody, ControlOutcome, ProposalId, Refusal};
 use kms_types::{KeyId, KeyState, KmsOperation};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -183,8 +184,10 @@ impl Service {
         Some(attempt)
     }
 
-    /// Continues the change of an earlier identical request whose outcome is unknown. Returns whether that change
-    /// fulfils this request; otherwise the request is executed like any other. `entry` is the key as the request found it.
+    /// Returns whether an earlier identical request with an unknown outcome has taken effect, and fulfils this one. Otherwise
+    /// the request is checked and executed like any other. `entry` is the key as the request found it.
+    ///
+    /// The earlier command is not proposed again, because its checks may no longer hold, such as that of a replica's policy.
     pub(crate) async fn is_done_by_earlier_attempt(
         &self,
         caller: &Caller,
@@ -198,14 +201,18 @@ impl Service {
             attempt.settle();
             return Ok(false);
         }
-        let Ok(attempt) = self.propose_attempt(attempt).await? else { return Ok(false) };
 
         // A Region that is cut off can know the outcome, and lack the changes that have undone it.
-        if self.control().read_barrier(self.config().catch_up_deadline).await.is_err() {
+        if self.control().read_barrier(BARRIER_DEADLINE).await.is_err() {
             return Err(KmsError::OutcomeUnknown);
         }
-        let set = self.published().read(|_, control| control.key_set(&entry.record.key_id).cloned());
-        let is_done = attempt.body().zip(set).is_some_and(|(body, set)| effect::fulfils(body, entry, &set));
+        let is_done = self.published().read(|_, control| {
+            let Some((change, set)) = attempt.change.as_ref().zip(control.key_set(&entry.record.key_id)) else {
+                return false;
+            };
+            control.recent().find(&change.id) == Some(&ControlOutcome::Done)
+                && effect::fulfils(&change.body, entry, set)
+        });
         attempt.settle();
         Ok(is_done)
     }

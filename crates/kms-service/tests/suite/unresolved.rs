@@ -152,6 +152,19 @@ async fn a_move_is_refused_if_the_key_has_moved_on_since_an_identical_one() {
 }
 
 #[tokio::test]
+async fn a_move_that_had_no_effect_is_checked_again_when_it_is_repeated() {
+    let cluster = Cluster::new(&[A, B, C]);
+    let key_id = cluster.key_in(&[A, B]).await;
+    cluster.set_link(A, Link::Unheard);
+    assert_eq!(move_key(&cluster, &key_id, A, B).await, Err(KmsError::OutcomeUnknown));
+    cluster.set_link(A, Link::Up);
+    schedule_deletion(&cluster, B, &key_id).await;
+
+    let refusal = move_key(&cluster, &key_id, A, B).await.unwrap_err();
+    assert!(matches!(refusal, KmsError::InvalidState { .. }), "{refusal:?}");
+}
+
+#[tokio::test]
 async fn a_rotation_retires_the_current_material_although_an_identical_request_has_created_it() {
     let cluster = Cluster::new(&[A, B, C]);
     let key_id = cluster.key_in(&[A, B]).await;

@@ -23,6 +23,8 @@ pub(crate) enum Link {
     Lagging,
     /// Can send but not receive: its proposals take effect, and it gets no outcome.
     Deaf,
+    /// Can receive but not send: its proposals are lost, and it cannot know that.
+    Unheard,
     /// Can neither send nor receive.
     Away,
 }
@@ -127,6 +129,10 @@ impl SharedLog {
     ) -> Result<Committed, ControlLogError> {
         let mut inner = self.inner.lock().unwrap();
         inner.check_majority(region)?;
+        if inner.places[region].link == Link::Unheard {
+            return Err(ControlLogError::NoMajority { sent: true });
+        }
+
         let number = u128::try_from(inner.commands.len()).unwrap();
         inner.commands.push(ControlCommand {
             proposal_id: id.unwrap_or(ProposalId(number.to_be_bytes())),
