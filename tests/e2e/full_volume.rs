@@ -43,7 +43,8 @@ async fn a_node_starts_and_archives_again_and_again_while_another_program_fills_
         let archive_now = || async { Some(cluster.cli(&arguments).await).filter(|answer| answer.code == 0) };
         let archived = eventually("the node archives", archive_now).await;
         assert!(archived.stdout.contains("moved to"), "{archived:?}");
-        assert_eq!(cluster.cli(&["status"]).await.code, 1);
+        let status = cluster.cli(&["status"]).await;
+        assert!(status.code == 69 && status.stdout.contains("full data volume"), "{status:?}");
     }
 
     std::fs::remove_file(&filler).unwrap();

@@ -96,6 +96,7 @@ fn arrow((from, start): (&Watched, Point), (to, end): (&Watched, Point), is_labe
     let peer =
         from.answer.as_ref().ok().and_then(|status| status.peers.iter().find(|it| it.region == to.name.as_str()));
     let (kind, label) = match peer {
+        Some(peer) if peer.relayed => ("bad", "relayed".to_owned()),
         Some(peer) if peer.reachable => ("good", round_trip(peer.round_trip_us)),
         Some(_) => ("bad", "broken".to_owned()),
         None => ("unknown", "unknown".to_owned()),

@@ -73,7 +73,7 @@ fn is_stalled(leader: &RegionStatus) -> bool {
 }
 
 fn relayed_links(status: &RegionStatus) -> impl Iterator<Item = (String, String)> {
-    let relayed = status.peers.iter().filter(|peer| peer.relayed && !peer.reachable);
+    let relayed = status.peers.iter().filter(|peer| peer.relayed);
     relayed.map(|peer| (status.region.clone(), peer.region.clone()))
 }
 
@@ -102,7 +102,7 @@ impl Group {
             Voters { all, living: others + usize::from(!best.joining) }
         });
         let leading = best.filter(|best| leads(best));
-        let cut_off = voting().filter(|peer| leading.is_some() && !peer.reachable && !peer.relayed);
+        let cut_off = voting().filter(|peer| leading.is_some() && !peer.reachable);
         let blocked = names(&RegionStatus::cannot_commit);
         let silent = answers.iter().map(|(region, _)| region.to_string()).filter(|it| is_silent(it));
         let (second_hand, unknown) = silent.partition(|it| is_reached(it));

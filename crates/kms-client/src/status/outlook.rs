@@ -246,11 +246,8 @@ mod tests {
 
     #[test]
     fn a_relayed_link_is_named_with_its_direction_and_is_no_problem() {
-        let outlook = outlook_of(&answers(|statuses| {
-            statuses[0].peers[1].reachable = false;
-            statuses[0].peers[1].relayed = true;
-        }));
-        assert_eq!((outlook.group.spare(), outlook.problem()), (Some(0), None));
+        let outlook = outlook_of(&answers(|statuses| statuses[0].peers[1].relayed = true));
+        assert_eq!((outlook.group.spare(), outlook.problem()), (Some(1), None));
         assert!(outlook.warnings()[0].starts_with("us-east-1 cannot connect to ap-southeast-1"));
     }
 

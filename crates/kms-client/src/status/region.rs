@@ -144,9 +144,9 @@ pub struct PeerStatus {
     pub role: Role,
     /// Whether it votes.
     pub voter: bool,
-    /// Whether it answered the last probe.
+    /// Whether it answered the last probe, directly or through a relay.
     pub reachable: bool,
-    /// Whether a third Region relays the calls to it.
+    /// Whether it answers only through a third Region.
     pub relayed: bool,
     /// Round trip of the last answered probe.
     pub round_trip_us: u64,

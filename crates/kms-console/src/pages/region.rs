@@ -214,5 +214,6 @@ fn peer(peer: &PeerStatus) -> (String, Badge, [String; 3]) {
         return (peer.region.clone(), Badge::bad(format!("broken{since}")), ["unknown"; 3].map(str::to_owned));
     }
     let clock = peer.clock_ahead_ms.map_or_else(|| "unknown".to_owned(), |ahead| format!("{ahead:+} ms"));
-    (peer.region.clone(), Badge::good("up"), [round_trip(peer.round_trip_us), clock, grouped(peer.applied_index)])
+    let badge = if peer.relayed { Badge::bad("relayed") } else { Badge::good("up") };
+    (peer.region.clone(), badge, [round_trip(peer.round_trip_us), clock, grouped(peer.applied_index)])
 }

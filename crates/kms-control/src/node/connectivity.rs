@@ -72,12 +72,12 @@ impl Inner {
             let link = self.links.direct(peer.node_id);
             link.is_some_and(|link| link.backlog.is_within_time(self.config.call_deadline()))
         };
-        peer.reachable || is_carrying()
+        peer.is_direct() || is_carrying()
     }
 
     /// Returns whether a member answers this node's calls, directly or through a relay.
     pub(super) fn calls(&self, peer: &PeerProbe) -> bool {
-        self.calls_directly(peer) || self.links.is_relayed(peer.node_id)
+        peer.relayed || self.calls_directly(peer)
     }
 
     /// Returns the members that this node calls directly and that call it directly. A stalled leader is left out, because
@@ -111,7 +111,7 @@ impl Inner {
         for peer in self.peer_probes() {
             if self.calls_directly(&peer) {
                 connectivity.direct.push(peer.node_id);
-            } else if self.links.is_relayed(peer.node_id) {
+            } else if peer.relayed {
                 connectivity.relayed.push(peer.node_id);
             }
         }

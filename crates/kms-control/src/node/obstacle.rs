@@ -12,6 +12,14 @@ pub struct CommitObstacle {
     /// The links that cause it, each from the Region that opens connections to the one that should accept them. Empty if
     /// they all work, but too slowly, or too few Regions vote.
     pub broken_links: Vec<(RegionName, RegionName)>,
+    /// Whether the links seem to work, and this Region does not get the leader's entries.
+    pub is_left_behind: bool,
+}
+
+impl CommitObstacle {
+    fn of(leader: Option<&RegionName>, broken_links: Vec<(RegionName, RegionName)>) -> Self {
+        Self { leader: leader.cloned(), broken_links, is_left_behind: false }
+    }
 }
 
 impl ControlNode {
@@ -31,7 +39,7 @@ impl Inner {
             if self.leads_with_majority() && !self.progress.is_stalled() {
                 return None;
             }
-            return Some(CommitObstacle { leader: Some(own.clone()), broken_links: self.broken_links(&status.peers) });
+            return Some(CommitObstacle::of(Some(own), self.broken_links(&status.peers)));
         }
 
         // A leader that cannot call this node is known only from its answers.
@@ -39,15 +47,19 @@ impl Inner {
         let is_followed = |peer: &&PeerProbe| status.leader.as_ref() == Some(&peer.region);
         match status.peers.iter().find(leads).or_else(|| status.peers.iter().find(is_followed)) {
             Some(leader) => self.obstacle_of_follower(leader, &status.peers),
-            None => Some(CommitObstacle { leader: None, broken_links: self.broken_links(&status.peers) }),
+            None => Some(CommitObstacle::of(None, self.broken_links(&status.peers))),
         }
     }
 
     fn obstacle_of_follower(&self, leader: &PeerProbe, peers: &[PeerProbe]) -> Option<CommitObstacle> {
-        let obstacle = |broken_links| Some(CommitObstacle { leader: Some(leader.region.clone()), broken_links });
+        let obstacle = |broken_links| Some(CommitObstacle::of(Some(&leader.region), broken_links));
         let broken_links = self.broken_links(std::slice::from_ref(leader));
         if !broken_links.is_empty() {
             return obstacle(broken_links);
+        }
+
+        if self.progress.is_left_behind() {
+            return obstacle(Vec::new()).map(|obstacle| CommitObstacle { is_left_behind: true, ..obstacle });
         }
 
         let report = self.reports.of(leader.node_id);

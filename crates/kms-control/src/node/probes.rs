@@ -12,7 +12,7 @@ use crate::ports::MissingMaterial;
 use kms_core::control::FormatLevel;
 use kms_proto::peer::v1 as pb;
 use kms_store::StoreError;
-use kms_types::KeyId;
+use kms_types::{KeyId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -29,13 +29,15 @@ const FIRST_ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Time between two log lines about a member that stays unreachable.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 /// Padding of a large probe and of its answer: more than one packet of a path with the usual MTU of 1,500 bytes.
-static PADDING: [u8; 2_048] = [0; 2_048];
+const LARGE: &[u8] = &[0; 2 * 1024];
+/// The same for jumbo frames. It is too costly for a link that shows no trouble.
+const JUMBO: &[u8] = &[0; 10 * 1024];
 /// Time between two large probes of a link that works.
 const LARGE_PROBE_INTERVAL: Duration = Duration::from_secs(5);
-/// Further time for a large probe: a link of 10 KB/s carries the padding there and back in it.
-const LARGE_PROBE_ALLOWANCE: Duration = Duration::from_millis(400);
+/// Further time for each KiB of padding: a link of 10 KB/s carries it there and back in that time.
+const ALLOWANCE_PER_KIB: Duration = Duration::from_millis(200);
 
-/// The latest answer of every member that has been asked.
+/// The latest answer of every member that has been asked. Here `reachable` is about the direct link only.
 #[derive(Debug, Default)]
 pub(super) struct ProbeBoard {
     peers: Mutex<BTreeMap<u64, PeerProbe>>,
@@ -76,6 +78,17 @@ impl ProbeBoard {
             }
         };
         tokio::time::timeout_at(time + margin, heartbeat).await.unwrap_or_default();
+    }
+
+    /// Records the answer to a relayed probe.
+    pub(super) fn take_relayed(
+        &self,
+        member: &Member,
+        answer: &pb::ProbeResponse,
+        now: Timestamp,
+        round_trip: Duration,
+    ) {
+        self.update(member, |peer| peer.take_answer(answer, now, round_trip));
     }
 
     fn update(&self, member: &Member, change: impl FnOnce(&mut PeerProbe)) {
@@ -148,6 +161,7 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
     let (mut was_reachable, mut last_index, mut due) = (None, None, Instant::now());
     let (mut since, mut logged) = (due, due);
     let mut large_due = due + LARGE_PROBE_INTERVAL;
+    let mut applied_at_large_probe = None;
     loop {
         if inner.probes.is_idle() {
             let interval = inner.config.probe_interval();
@@ -169,9 +183,17 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
         let now = inner.ports.clock.now();
 
         // A link that drops large packets passes small probes, also on each new connection after a stalled one.
-        if answer.is_ok() && (*failed.borrow() > 0 || asked >= large_due) {
+        let has_failed = *failed.borrow() > 0;
+        if let Ok(small) = &answer
+            && (has_failed || asked >= large_due)
+        {
             large_due = asked + LARGE_PROBE_INTERVAL;
-            answer = probe_large(inner, &link).await.and(answer);
+            let applied_there = Some(small.applied_index);
+            let is_stuck = applied_there < digest_index && applied_there == applied_at_large_probe;
+            applied_at_large_probe = applied_there;
+
+            let paddings: &[&[u8]] = if has_failed || is_stuck { &[LARGE, JUMBO] } else { &[LARGE] };
+            answer = probe_large(inner, &link, paddings).await.and(answer);
         }
 
         let problem = match &answer {
@@ -190,15 +212,7 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
         inner.probes.update(&link.member, |peer| {
             peer.reachable = problem.is_none();
             if let (None, Ok(answer)) = (&problem, &answer) {
-                peer.role = ControlRole::parse(&answer.role);
-                peer.round_trip = Some(round_trip);
-                peer.applied = Some(answer.applied_index);
-                peer.last_seen = Some(now);
-                peer.format_level = Some(FormatLevel(answer.format_level.max(FormatLevel::FIRST.0)));
-                peer.missing_material = missing_material(answer);
-                peer.joining = answer.joining;
-                peer.connected.clone_from(&answer.connected);
-                peer.clocks = PeerClocks::of(answer, now, round_trip);
+                peer.take_answer(answer, now, round_trip);
             }
         });
         failed.send_if_modified(|count| {
@@ -226,11 +240,30 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
 }
 
 /// Checks that a link carries large packets in both directions.
-async fn probe_large(inner: &Inner, link: &Link) -> Result<(), CallError> {
-    let padding = bytes::Bytes::from_static(&PADDING);
-    let request = pb::ProbeRequest { padding, ..inner.probe_request(link.member.node_id) };
-    let answer = link.probe(request, inner.config.call_deadline() + LARGE_PROBE_ALLOWANCE).await;
-    answer.map(drop).map_err(|error| CallError::Unreachable(format!("a small probe passed, but no large one: {error}")))
+async fn probe_large(inner: &Inner, link: &Link, paddings: &[&'static [u8]]) -> Result<(), CallError> {
+    for padding in paddings {
+        let allowance = ALLOWANCE_PER_KIB * u32::try_from(padding.len() / 1024).unwrap_or(u32::MAX);
+        let padding = bytes::Bytes::from_static(padding);
+        let request = pb::ProbeRequest { padding, ..inner.probe_request(link.member.node_id) };
+        if let Err(error) = link.probe(request, inner.config.call_deadline() + allowance).await {
+            return Err(CallError::Unreachable(format!("a small probe passed, but no large one: {error}")));
+        }
+    }
+    Ok(())
+}
+
+impl PeerProbe {
+    fn take_answer(&mut self, answer: &pb::ProbeResponse, now: Timestamp, round_trip: Duration) {
+        self.role = ControlRole::parse(&answer.role);
+        self.round_trip = Some(round_trip);
+        self.applied = Some(answer.applied_index);
+        self.last_seen = Some(now);
+        self.format_level = Some(FormatLevel(answer.format_level.max(FormatLevel::FIRST.0)));
+        self.missing_material = missing_material(answer);
+        self.joining = answer.joining;
+        self.connected.clone_from(&answer.connected);
+        self.clocks = PeerClocks::of(answer, now, round_trip);
+    }
 }
 
 /// Reads the keys that the peer reports. IDs that cannot be read stay in the count.
@@ -242,9 +275,13 @@ fn missing_material(answer: &pb::ProbeResponse) -> Option<MissingMaterial> {
 impl Inner {
     /// Returns the latest answers of the other members.
     pub(super) fn peer_probes(&self) -> Vec<PeerProbe> {
-        let peers = self.members.peers();
-        let answers = self.probes.lock();
-        peers.iter().map(|member| answers.get(&member.node_id).cloned().unwrap_or_else(|| unknown(member))).collect()
+        let latest = |member: &Member| {
+            let mut peer = self.probes.lock().get(&member.node_id).cloned().unwrap_or_else(|| unknown(member));
+            peer.relayed = !peer.reachable && self.links.is_relayed(member.node_id);
+            peer.reachable |= peer.relayed;
+            peer
+        };
+        self.members.peers().iter().map(latest).collect()
     }
 
     /// Returns whether a member is healthy, and has this node's state after the same last entry.

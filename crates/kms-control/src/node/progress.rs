@@ -7,7 +7,7 @@
 //! needed. If no majority is connected, no other leader would do better. See ADR 47.
 
 use super::Inner;
-use super::status::ControlRole;
+use super::status::{ControlRole, ControlStatus};
 use crate::types::Vote;
 use openraft::async_runtime::WatchReceiver as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,7 @@ struct Verdict {
     /// Those, and the nodes that it refuses because it belongs to the majority of another hub.
     refused: BTreeSet<u64>,
     is_stalled: bool,
+    is_left_behind: bool,
     /// Whether this node has been unable to commit for as long as an election may take.
     is_hindered: bool,
 }
@@ -44,6 +45,11 @@ impl ProgressRule {
         self.lock().is_hindered
     }
 
+    /// Returns whether the leader has applied more, and this node nothing for as long as a proposal may take.
+    pub(super) fn is_left_behind(&self) -> bool {
+        self.lock().is_left_behind
+    }
+
     /// Returns whether this node leads, and has been unable to commit for as long as a proposal may take.
     pub(super) fn is_stalled(&self) -> bool {
         self.lock().is_stalled
@@ -57,23 +63,29 @@ fn has_majority_without(node: u64, group: &BTreeMap<u64, Vec<u64>>, voters: &BTr
     voters.iter().filter(is_apart).count() > voters.len() / 2
 }
 
-/// When a leader was last able to commit.
+/// When this node was last able to commit.
 struct Commits {
+    role: Option<ControlRole>,
     applied: u64,
     last_able: Instant,
 }
 
 impl Commits {
-    /// Checks the progress since the last call, and returns whether this node is a stalled leader.
-    fn is_stalled(&mut self, inner: &Inner) -> bool {
-        let status = inner.status();
-        let is_answered = status.quorum_ack_ms.is_some_and(|silence| silence < inner.config.lease_ms());
-        // The only voter needs no answers.
-        let has_lease = is_answered || !status.peers.iter().any(|peer| peer.voter);
-        let is_ready = has_lease && status.applied == status.last_log;
-        if status.role != ControlRole::Leader || status.applied != self.applied || is_ready {
-            self.applied = status.applied;
-            self.last_able = Instant::now();
+    /// Checks the progress since the last call. Returns whether this node has had work for as long as a proposal may take, and
+    /// has applied nothing.
+    fn is_stuck(&mut self, inner: &Inner, status: &ControlStatus) -> bool {
+        let is_ready = if status.role == ControlRole::Leader {
+            let is_answered = status.quorum_ack_ms.is_some_and(|silence| silence < inner.config.lease_ms());
+            // The only voter needs no answers.
+            let has_lease = is_answered || !status.peers.iter().any(|peer| peer.voter);
+            has_lease && status.applied == status.last_log
+        } else {
+            let mut leaders =
+                status.peers.iter().filter(|peer| peer.reachable && peer.role == Some(ControlRole::Leader));
+            leaders.all(|leader| leader.applied <= Some(status.applied))
+        };
+        if status.applied != self.applied || Some(status.role) != self.role || is_ready {
+            *self = Self { role: Some(status.role), applied: status.applied, last_able: Instant::now() };
             return false;
         }
 
@@ -86,7 +98,7 @@ impl Commits {
 /// accepted again as soon as the reason is gone.
 pub(super) async fn apply_rule(inner: Arc<Inner>) {
     let patience = Duration::from_millis(inner.config.election_max_ms);
-    let mut commits = Commits { applied: 0, last_able: Instant::now() };
+    let mut commits = Commits { role: None, applied: 0, last_able: Instant::now() };
     let mut apart_since: BTreeMap<u64, Instant> = BTreeMap::new();
     let mut hindered_since = None;
     loop {
@@ -106,7 +118,16 @@ pub(super) async fn apply_rule(inner: Arc<Inner>) {
         let is_hindered = hindered_since.is_some_and(|since| since.elapsed() >= patience);
 
         let refused = &refused_as_hub | &inner.refused_by_hubs(&connected);
-        inner.publish(Verdict { refused_as_hub, refused, is_stalled: commits.is_stalled(&inner), is_hindered });
+        let status = inner.status();
+        let is_stuck = commits.is_stuck(&inner, &status);
+        let is_stalled = is_stuck && status.role == ControlRole::Leader;
+        inner.publish(Verdict {
+            refused_as_hub,
+            refused,
+            is_stalled,
+            is_left_behind: is_stuck && !is_stalled,
+            is_hindered,
+        });
     }
 }
 

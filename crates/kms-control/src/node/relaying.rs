@@ -5,6 +5,7 @@ use super::status::PeerProbe;
 use crate::links::Link;
 use kms_proto::peer::v1 as pb;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// Direct probes that must fail in a row. A single one fails on a busy machine too.
 const FAILED_PROBES: u32 = 2;
@@ -25,7 +26,7 @@ pub(super) async fn while_broken(inner: &Inner, node_id: u64, mut failed: watch:
 async fn through_any(inner: &Inner, node_id: u64) {
     loop {
         for relay in inner.peer_probes() {
-            if relay.reachable && inner.reports.of(relay.node_id).calls_directly(node_id) {
+            if relay.is_direct() && inner.reports.of(relay.node_id).calls_directly(node_id) {
                 through(inner, node_id, &relay).await;
             }
         }
@@ -48,8 +49,16 @@ async fn through(inner: &Inner, node_id: u64, relay: &PeerProbe) {
 
 async fn answers(inner: &Inner, link: &Link) -> bool {
     let request = pb::ProbeRequest { relayed: true, ..inner.probe_request(link.member.node_id) };
+    let asked = Instant::now();
     match link.probe(request, inner.config.call_deadline() * DEADLINE_FACTOR).await {
-        Ok(answer) => inner.take_answer(link, &answer).await,
+        Ok(answer) => {
+            let (now, round_trip) = (inner.ports.clock.now(), asked.elapsed());
+            let is_member = inner.take_answer(link, &answer).await;
+            if is_member {
+                inner.probes.take_relayed(&link.member, &answer, now, round_trip);
+            }
+            is_member
+        }
         Err(error) => {
             tracing::debug!(region = %link.member.region, %error, "a relayed probe got no answer");
             false

@@ -46,7 +46,7 @@ impl ControlNode {
         if !self.leads_a_majority() || !inner.given_up.nodes().is_empty() {
             return None;
         }
-        let follows = |peer: &PeerProbe| peer.reachable && peer.role != Some(ControlRole::Stopped);
+        let follows = |peer: &PeerProbe| peer.is_direct() && peer.role != Some(ControlRole::Stopped);
         let able = self.status().peers.into_iter().filter(|peer| peer.voter && follows(peer));
         able.max_by_key(|peer| {
             let is_current = inner.lacks_at_most(peer.node_id, ENTRIES_IN_FLIGHT);

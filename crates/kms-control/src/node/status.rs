@@ -100,9 +100,9 @@ pub struct PeerProbe {
     pub node_id: u64,
     /// Whether it has a vote.
     pub voter: bool,
-    /// Whether it answered the latest probe.
+    /// Whether it answered the latest probe, directly or through a relay.
     pub reachable: bool,
-    /// Whether a third member relays the calls to it.
+    /// Whether it answers only through a third member.
     pub relayed: bool,
     /// Its part in Raft when it last answered.
     pub role: Option<ControlRole>,
@@ -140,6 +140,14 @@ impl ControlNode {
     }
 }
 
+impl PeerProbe {
+    /// Returns whether it answered the latest probe over the direct link.
+    #[must_use]
+    pub const fn is_direct(&self) -> bool {
+        self.reachable && !self.relayed
+    }
+}
+
 impl Inner {
     pub(crate) fn status(&self) -> ControlStatus {
         let metrics = self.raft.metrics();
@@ -159,7 +167,6 @@ impl Inner {
         for peer in &mut peers {
             let mut voters = metrics.membership_config.voter_ids();
             peer.voter = voters.any(|id| id == peer.node_id);
-            peer.relayed = self.links.is_relayed(peer.node_id);
         }
         ControlStatus {
             role,

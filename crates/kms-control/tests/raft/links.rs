@@ -204,6 +204,35 @@ async fn a_leader_that_answers_every_probe_and_cannot_commit_is_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_link_that_drops_only_jumbo_frames_is_found_and_relayed() {
+    let (cluster, nodes) = start(3, None).await;
+    let [leader, follower, _] = nodes[..] else { panic!("another size") };
+    cluster.pass_only(leader, follower, Sizes { request_max: 8_500, ..Sizes::ANY });
+
+    cluster.node(leader).propose(command_of(12_000, leader, 1)).await.unwrap();
+    cluster.same_state(&nodes).await;
+    sleep(IDLE + TARGET).await;
+
+    let relayed = cluster.node(leader).status().peers.into_iter().filter(|peer| peer.relayed && peer.reachable);
+    assert_eq!(relayed.count(), 1);
+    cluster.node(follower).propose(command_of(12_000, follower, 2)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_answers_every_probe_and_gets_no_entry_reports_that() {
+    let (cluster, nodes) = start(3, None).await;
+    let [leader, follower, _] = nodes[..] else { panic!("another size") };
+    cluster.pass_only(leader, follower, Sizes { request_max: 20_000, ..Sizes::ANY });
+
+    cluster.node(leader).propose(command_of(30_000, leader, 1)).await.unwrap();
+    let obstacle = eventually("the follower has an obstacle", || cluster.node(follower).commit_obstacle()).await;
+    assert!(obstacle.is_left_behind, "{obstacle:?}");
+
+    cluster.heal();
+    eventually("the obstacle ends", || cluster.node(follower).commit_obstacle().is_none().then_some(())).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn flapping_links_cause_one_election_at_most() {
     let one_link = [vec![(0, 1)], vec![(1, 0)], vec![(0, 1), (1, 0)], vec![(1, 2), (2, 1)]];
     let of_leader = [vec![(1, 0), (2, 0)], vec![(0, 1), (0, 2)]];

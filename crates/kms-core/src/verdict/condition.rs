@@ -23,6 +23,8 @@ pub struct Condition {
     pub distrust: Option<Distrust>,
     /// Why it can make no shared change.
     pub commit_obstacle: Option<Obstacle>,
+    /// Whether it has started on a full volume, and stays apart from the other Regions.
+    pub waits_for_space: bool,
     /// The Regions whose control states differed at its latest comparison.
     pub differing_states: Option<DifferingStates>,
     /// Whether the other Regions accept its keys.
@@ -80,6 +82,8 @@ pub enum BackupGap {
     NoFolder,
     /// Its backup folder has this path, and would be lost together with its data.
     OnDataFileSystem(String),
+    /// Its backup folder has this path, and would be lost together with its container.
+    InContainer(String),
 }
 
 /// What keeps a Region from committing.
@@ -89,6 +93,8 @@ pub struct Obstacle {
     pub leader: Option<String>,
     /// The links that cause it, each from the Region that opens connections to the one that should accept them.
     pub broken_links: Vec<(String, String)>,
+    /// Whether the links seem to work, and the Region does not get the leader's entries.
+    pub is_left_behind: bool,
 }
 
 /// Control states that differ after the same entry.

@@ -1,6 +1,6 @@
 //! Findings about what a Region can do with the control log.
 
-use super::{Condition, DifferingStates, Distrust, Finding, Impact, Obstacle, WAIT};
+use super::{Condition, DifferingStates, Distrust, Finding, Impact, Obstacle, Start, WAIT};
 use crate::control::FormatLevel;
 
 pub(super) fn findings(condition: &Condition) -> Vec<Finding> {
@@ -12,13 +12,22 @@ pub(super) fn findings(condition: &Condition) -> Vec<Finding> {
 fn cannot_commit(condition: &Condition, obstacle: &Obstacle) -> Option<Finding> {
     // Other findings have the cause and the next step then.
     let awaits_cluster = obstacle.leader.is_none() && matches!(condition.distrust, Some(Distrust::NewDisk(_)));
-    if awaits_cluster || condition.is_stopping || condition.is_log_stopped {
+    let catches_up = obstacle.is_left_behind && matches!(condition.start, Some(Start::CatchingUp(_)));
+    if awaits_cluster || catches_up || condition.is_stopping || condition.is_log_stopped {
         return None;
     }
 
     let links: Vec<String> =
         obstacle.broken_links.iter().map(|(from, to)| format!("{from} cannot connect to {to}")).collect();
     let (reason, step) = match (&obstacle.leader, links.is_empty()) {
+        _ if condition.waits_for_space => (
+            "it has started on a full data volume, and stays apart from the other Regions".to_owned(),
+            "Free space on that volume. The node then joins them without a restart.",
+        ),
+        (Some(leader), _) if obstacle.is_left_behind => (
+            format!("it is behind its leader {leader}, and applies no further change"),
+            "Wait if it receives a snapshot. Otherwise check its disk, and the MTU of the link from the leader.",
+        ),
         (Some(leader), false) => (format!("{}. Its leader is {leader}", links.join(", and ")), CHECK_LINKS),
         (None, false) => (format!("{}. It knows no leader", links.join(", and ")), CHECK_LINKS),
         (Some(leader), true) => (
@@ -30,7 +39,7 @@ fn cannot_commit(condition: &Condition, obstacle: &Obstacle) -> Option<Finding> 
 
     let cause = format!("{} can make no shared change, and its lease may run out: {reason}.", condition.region);
     let finding = Finding::new(Finding::CANNOT_COMMIT, Impact::Unhealthy, cause, step);
-    Some(if obstacle.leader.is_none() { finding.of_start() } else { finding })
+    Some(if obstacle.leader.is_none() && !condition.waits_for_space { finding.of_start() } else { finding })
 }
 
 const CHECK_LINKS: &str =

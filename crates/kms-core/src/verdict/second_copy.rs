@@ -19,6 +19,10 @@ fn of_backup(condition: &Condition) -> Option<Finding> {
             format!("its backup folder {directory} is on the same file system as its data"),
             format!("Mount another volume at {directory}, writable for the node's user"),
         ),
+        BackupGap::InContainer(directory) => (
+            format!("its backup folder {directory} is in the container's own file system"),
+            format!("Mount a volume at {directory}, writable for the node's user"),
+        ),
     };
 
     let cause = format!(
@@ -45,7 +49,7 @@ fn of_mirror(condition: &Condition) -> Option<Finding> {
     let cause = format!(
         "No audit mirror has confirmed the log of {region} since {since}. A lost disk would take the later records."
     );
-    let step = "Run `meridian audit mirror` on another machine, or check its log. To accept the risk instead, set \
+    let step = "Start the audit mirror on another machine, or check its log. To accept the risk instead, set \
                 audit.mirror_required = false in every Region, and restart the nodes.";
     Some(Finding::new("no-mirror", Impact::Unhealthy, cause, step).since(FormatLevel::SAFE_DEFAULTS))
 }

@@ -59,7 +59,7 @@ impl Backups {
 
     /// Counts the keys with material that is on this Region's disk only, and in no backup.
     pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
-        if let Some(BackupGap::OnDataFileSystem(_)) = self.placement.gap() {
+        if let Some(BackupGap::OnDataFileSystem(_) | BackupGap::InContainer(_)) = self.placement.gap() {
             return self.made.keys_without_backup(published, None);
         }
         match &self.folder {

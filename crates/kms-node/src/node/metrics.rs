@@ -153,7 +153,7 @@ fn observe_control_log(status: &ControlStatus, leads: bool) {
             "meridian_peer_reachable",
             "1 while the Region answers this Region's probes",
             region,
-            peer.reachable,
+            peer.is_direct(),
         );
         gauge_of_region(
             "meridian_peer_applied_index",

@@ -3,6 +3,7 @@
 use super::handles::Handles;
 use super::process::clock_watch;
 use kms_control::{CommitObstacle, ControlRole, ControlStatus, Doubt, StateFault};
+use kms_core::control::FormatLevel;
 use kms_core::recovery::legacy::presumed_expiries;
 use kms_core::verdict::{
     self, Condition, DifferingStates, Distrust, Finding, Impact, Listener, Missing, Obstacle, Start, Trust,
@@ -53,6 +54,7 @@ impl Handles {
             cloned_regions: status.cloned_regions.iter().map(ToString::to_string).collect(),
             distrust: distrust(&status),
             commit_obstacle: self.control.commit_obstacle().map(obstacle),
+            waits_for_space: self.start_reserve.is_waiting(),
             differing_states: status.state_fault.as_ref().map(differing_states),
             trust: self.trust(),
             start: self.start(&status, is_folder_read.unwrap_or(true)),
@@ -97,8 +99,9 @@ impl Handles {
 
         let service = self.service.config();
         let day = service.day_length.days(1);
-        // After a long stop, a running mirror needs a moment to connect again.
-        if self.audit.mirror.may_be_connecting(self.process.started.elapsed(), day) {
+        // After a long stop, a running mirror needs a moment to connect again. `upgrade finish` may come within that moment.
+        let is_in_force = self.control.state().format_level() >= FormatLevel::SAFE_DEFAULTS;
+        if is_in_force && self.audit.mirror.may_be_connecting(self.process.started.elapsed(), day) {
             return None;
         }
 
@@ -151,6 +154,7 @@ fn obstacle(obstacle: CommitObstacle) -> Obstacle {
     Obstacle {
         leader: obstacle.leader.map(|region| region.to_string()),
         broken_links: obstacle.broken_links.iter().map(|(from, to)| (from.to_string(), to.to_string())).collect(),
+        is_left_behind: obstacle.is_left_behind,
     }
 }
 

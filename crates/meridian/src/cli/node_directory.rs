@@ -97,7 +97,8 @@ impl NodeSettings {
         } else if self.systemd {
             format!("\nOn each machine, as root, in the copied directory:\n{}", systemd::INSTALL)
         } else if self.containers {
-            "\nIn each container mount the directory at /etc/meridian and a volume at /var/lib/meridian (docs/containers.md)"
+            "\nIn each container mount the directory at /etc/meridian, a volume at /var/lib/meridian, and\n\
+             another one for the backup folder (docs/containers.md)"
                 .to_owned()
         } else {
             "\nOn each machine   meridian node --config node.toml".to_owned()

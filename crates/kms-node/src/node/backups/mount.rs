@@ -47,6 +47,15 @@ fn mounts() -> String {
     String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned()
 }
 
+/// Returns whether a folder is in a container's own file system, which ends with the container. Blocks while a mount hangs.
+pub(super) fn is_in_container(folder: &Path) -> bool {
+    folder.canonicalize().is_ok_and(|folder| is_on_overlay(&mounts(), &folder))
+}
+
+fn is_on_overlay(mounts: &str, path: &Path) -> bool {
+    holding(mounts, path).is_some_and(|mount| mount.kind == "overlay")
+}
+
 /// Returns a warning if the folder's mount may acknowledge a sync before it has stored the data.
 pub(crate) fn warning(folder: &Path) -> Option<String> {
     let cause = cause(&mounts(), &resolved(folder)?)?;
@@ -118,6 +127,14 @@ mod tests {
             assert!(of(path).contains(word), "{path}");
         }
         assert_eq!(["/var/backups", "/mnt/nfs/a", "/mnt/smb2", "/mnt/blob/ceph/a"].map(of), [""; 4]);
+    }
+
+    #[test]
+    fn a_container_needs_a_volume_for_its_folder() {
+        let mounts = "1 0 0:40 / / rw - overlay overlay rw,upperdir=/layer\n\
+                      2 1 8:1 /volumes/backups /mnt/backups rw - ext4 /dev/sda1 rw\n";
+        assert!(is_on_overlay(mounts, Path::new("/var/backups/meridian")));
+        assert!(!is_on_overlay(mounts, Path::new("/mnt/backups")));
     }
 
     #[test]

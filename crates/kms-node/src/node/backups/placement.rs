@@ -1,10 +1,10 @@
 //! Whether a Region has a backup folder that outlasts the loss of its disk.
 
-use super::mount::share_file_system;
+use super::mount::{is_in_container, share_file_system};
 use crate::config::NodeConfig;
 use kms_core::verdict::BackupGap;
-use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use parking_lot::Mutex;
+use std::path::{Path, PathBuf};
 
 /// Where the backup folder is, relative to the data.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub(crate) struct Placement {
     folder: Option<PathBuf>,
     is_required: bool,
     /// The result of the last comparison.
-    is_on_data_file_system: AtomicBool,
+    gap_of_folder: Mutex<Option<BackupGap>>,
 }
 
 impl Placement {
@@ -24,16 +24,23 @@ impl Placement {
             folder: config.backup_folder.as_ref().map(|folder| folder.directory.clone()),
             // A witness has no keys.
             is_required: config.is_backup_required && !config.is_witness(),
-            is_on_data_file_system: AtomicBool::new(false),
+            gap_of_folder: Mutex::new(None),
         }
     }
 
     /// Compares the file systems of the folder and the data. Blocks while a mount hangs.
     pub(crate) fn compare(&self) {
-        let Some(folder) = &self.folder else { return };
         // A missing folder may be on a volume that is not mounted, and has a finding of its own.
-        let is_shared = folder.exists() && share_file_system(&self.data_dir, folder);
-        self.is_on_data_file_system.store(is_shared, Ordering::Relaxed);
+        let gap = self.folder.as_deref().filter(|folder| folder.exists()).and_then(|folder| self.gap_of(folder));
+        *self.gap_of_folder.lock() = gap;
+    }
+
+    fn gap_of(&self, folder: &Path) -> Option<BackupGap> {
+        let directory = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned()).display().to_string();
+        if share_file_system(&self.data_dir, folder) {
+            return Some(BackupGap::OnDataFileSystem(directory));
+        }
+        is_in_container(folder).then_some(BackupGap::InContainer(directory))
     }
 
     /// Returns whether the operator wants the Region to be backed up.
@@ -46,12 +53,9 @@ impl Placement {
         if !self.is_required {
             return None;
         }
-        let Some(folder) = &self.folder else { return Some(BackupGap::NoFolder) };
-        if !self.is_on_data_file_system.load(Ordering::Relaxed) {
-            return None;
+        if self.folder.is_none() {
+            return Some(BackupGap::NoFolder);
         }
-
-        let directory = std::path::absolute(folder).unwrap_or_else(|_| folder.clone());
-        Some(BackupGap::OnDataFileSystem(directory.display().to_string()))
+        self.gap_of_folder.lock().clone()
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// Returns the number of keys for each primary Region that answers this Region neither directly nor through a relay.
 pub(crate) fn count(service: &Service, peers: &[PeerProbe]) -> BTreeMap<RegionName, u64> {
-    let reached = peers.iter().filter(|peer| peer.reachable || peer.relayed).map(|peer| &peer.region);
+    let reached = peers.iter().filter(|peer| peer.reachable).map(|peer| &peer.region);
     let reached: Vec<&RegionName> = reached.chain([service.region()]).collect();
     let mut counts = BTreeMap::new();
     service.published().read(|_, control| {

@@ -425,7 +425,7 @@ pub struct PeerStatus {
     pub node_id: u64,
     #[prost(bool, tag = "3")]
     pub voter: bool,
-    /// Whether the peer answered the last probe.
+    /// Whether the peer answered the last probe, directly or through a relay.
     #[prost(bool, tag = "4")]
     pub reachable: bool,
     /// Round trip of the last answered probe, in microseconds.
