@@ -26,6 +26,8 @@ async fn proposals_and_rotations_are_relayed_when_no_region_reaches_all_others()
         keys::material_changes(&primary, &key_id, &first).await;
         assert_eq!(keys::decrypt(&replica, &keys::encrypt(&primary, &key_id, b"text").await).await, b"text");
     }
+    let plan = cluster.cli_async(&["promote", "--from", US, "--plan"]).await.done();
+    assert!(!plan.stdout.contains("not answer"), "a relayed Region is not lost: {plan:?}");
     let status = cluster.cli_async(&["status"]).await;
     assert_eq!(status.code, 0, "every Region can commit: {status:?}");
     for (from, to) in pairs {
@@ -62,6 +64,20 @@ async fn a_region_that_cannot_commit_is_a_finding_that_names_the_link() {
 
     cluster.chaos(&["heal"]).await;
     eventually("the finding ends", || async { (cluster.cli_async(&["status"]).await.code == 0).then_some(()) }).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_key_is_promoted_to_a_region_that_reaches_no_majority() {
+    let cluster = Cluster::start();
+    let key_id = keys::create_primary(&cluster.direct(US)).await;
+    keys::replicate(&cluster.direct(US), &cluster.direct(EU), &key_id).await;
+    for other in [US, AP] {
+        cluster.chaos(&["block", other, "--from", EU]).await;
+    }
+
+    let refused = cluster.cli_async(&["promote", &key_id, "--to", EU, "--yes"]).await;
+    assert!(refused.code != 0 && format!("{refused:?}").contains("reaches no majority"), "{refused:?}");
+    cluster.direct(US).rotate_key_on_demand().key_id(&key_id).send().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

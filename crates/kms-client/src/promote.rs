@@ -288,20 +288,39 @@ impl Route {
         Self { key: key.to_owned(), to: to.clone(), through: to.clone() }
     }
 
-    /// Plans or promotes. If the Region reaches no majority, another one promotes or gives the reason.
+    /// Plans or promotes. If the Region reaches no majority, another one takes its place.
     async fn begin(&self, client: &Client, is_unreviewed: bool) -> Result<Outcome> {
-        let majority = Majority::starting_at(client, self.through.clone(), client.regions_except(None));
+        let failure = match self.plan_or_promote(client, is_unreviewed).await {
+            Err(failure) if failure.has_unknown_outcome() => failure,
+            outcome => return outcome,
+        };
+        let Ok(majority) = Majority::find_among(client, client.regions_except(Some(&self.through))).await else {
+            return Err(failure);
+        };
+
+        let other = Self { through: majority.region(), ..self.clone() };
+        if self.through != self.to {
+            client.report(Event::Setback(failure));
+            return other.plan_or_promote(client, is_unreviewed).await;
+        }
+
+        // The others may reach a Region that reaches none of them. As the primary, it could not rotate or replicate the key.
+        let mut plan = other.plan(client).await?;
+        if plan.obstacles.is_empty() {
+            plan.obstacles.push(format!("{} reaches no majority; `meridian status` names the link", self.to));
+        }
+        Ok(Outcome::Planned(plan))
+    }
+
+    async fn plan_or_promote(&self, client: &Client, is_unreviewed: bool) -> Result<Outcome> {
         if is_unreviewed {
-            let promote = |through| async move { Self { through, ..self.clone() }.unreviewed(client).await };
-            match majority.change(promote).await {
+            match self.unreviewed(client).await {
                 // The plan shows why it was refused.
                 Err(refused) if refused.kind() == ErrorKind::Failed => {}
                 outcome => return outcome,
             }
         }
-
-        let plan = |through| async move { Self { through, ..self.clone() }.plan(client).await };
-        majority.ask(plan).await.map(Outcome::Planned)
+        self.plan(client).await.map(Outcome::Planned)
     }
 
     async fn plan(&self, client: &Client) -> Result<Plan> {
