@@ -99,7 +99,8 @@ pub use spelling::{CallerName, SpellingError, event_name};
 pub use summary::CallGroup;
 pub use uuid::Uuid;
 pub use verify::{
-    BreakReason, DeclaredBreak, Evidence, Finding, Flaw, Loss, Report, Start, UnreadDays, ended_by, verify,
+    BreakReason, DeclaredBreak, Evidence, Finding, Flaw, Loss, MERGE_COMPONENT, Report, Start, UnreadDays, ended_by,
+    verify,
 };
 pub use volume::{DiskVolume, MemoryVolume, PowerCut, Tree, Volume, VolumeFile};
 pub use writer::{

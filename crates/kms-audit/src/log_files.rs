@@ -218,6 +218,21 @@ impl LogFiles {
         self.summarised.iter().copied().filter(|piece| self.pieces.binary_search(piece).is_err())
     }
 
+    /// Checks that this user may open every piece. Whoever reads a piece finds out whether it is missing or damaged.
+    ///
+    /// # Errors
+    /// If a file cannot be opened.
+    pub fn check_access(&self) -> io::Result<()> {
+        for &piece in &self.pieces {
+            if let Err(error) = self.open(piece)
+                && !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// Opens a piece. Its file may have been compressed since the pieces were listed, or moved to a known archive.
     ///
     /// # Errors

@@ -4,8 +4,8 @@
 //! Regions have countersigned. Every Region stores them, and they contradict the new chain.
 
 use crate::event::{RawDetails, RawEvent};
-use crate::verify::Wanted;
 use crate::verify::breaks::log_number;
+use crate::verify::{Wanted, merges};
 use crate::{
     DeclaredBreak, Evidence, Flaw, Head, LogFiles, LogName, Report, SignedArchiveNote, SignedCheckpoint, Start,
     Verifier,
@@ -199,7 +199,7 @@ fn read_log(
 /// is parsed then.
 fn may_be_relevant(line: &[u8]) -> bool {
     let marks = ["\"controlLogIndex\":", "\"unrecordedRequests\":", "\"wentOnAfterDamageAt\":", "\"ChangeMembership\""];
-    str::from_utf8(line).is_ok_and(|text| marks.iter().any(|mark| text.contains(mark)))
+    str::from_utf8(line).is_ok_and(|text| marks.iter().any(|mark| text.contains(mark))) || merges::may_be_merge(line)
 }
 
 /// Returns the gap or damage that a Region's own record reports.

@@ -20,12 +20,14 @@ mod archived;
 pub(crate) mod breaks;
 mod claims;
 mod finding;
+pub(crate) mod merges;
 mod missing;
 mod pieces;
 
 pub use archived::UnreadDays;
 pub use breaks::{BreakReason, DeclaredBreak, Loss, ended_by};
 pub use finding::{Finding, Flaw};
+pub use merges::MERGE_COMPONENT;
 pub(crate) use pieces::Wanted;
 
 /// Most findings that are listed. Further ones are only counted.
@@ -87,6 +89,9 @@ pub struct Report {
     pub countersigned_to: Option<u64>,
     /// Records that the Region has declared lost. They are no findings.
     pub losses: Vec<Loss>,
+    /// The last record of a merge of the backup folder. The store had gone back before it, and so may the log have. Only a
+    /// loss that a checkpoint shows is declared.
+    pub last_merge: Option<u64>,
     /// Archived or expired records that were not read, oldest first.
     pub archived: Vec<UnreadDays>,
     /// The break that ended the log, if it is a former log.
@@ -117,7 +122,7 @@ impl Report {
 /// If a file cannot be read. Faults of the log are in the report.
 pub fn verify(files: &LogFiles, evidence: &Evidence<'_>) -> io::Result<Report> {
     let mut verification = Verification::new(files.log(), evidence);
-    verification.read(files, Wanted { checks_summaries: true, needs_line: |_| false }, |_, _| ())?;
+    verification.read(files, Wanted { checks_summaries: true, needs_line: merges::may_be_merge }, |_, _| ())?;
     Ok(verification.finish())
 }
 
@@ -163,6 +168,7 @@ impl<'a> Verification<'a> {
             checkpoints: 0,
             countersigned_to: None,
             losses: Vec::new(),
+            last_merge: None,
             archived: Vec::new(),
             ended_by: evidence.ended_by.cloned(),
             findings: Vec::new(),
@@ -231,6 +237,9 @@ impl<'a> Verification<'a> {
             };
             for (judged, bytes) in lines {
                 if let Some((head, bytes)) = self.line(judged).zip(bytes) {
+                    if merges::is_merge(&bytes) {
+                        self.report.last_merge = Some(head.sequence);
+                    }
                     each(&bytes, head);
                 }
             }

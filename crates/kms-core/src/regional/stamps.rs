@@ -240,6 +240,17 @@ pub enum Removal {
 }
 
 impl Removal {
+    /// Returns the key that it concerns, if it names one.
+    #[must_use]
+    pub const fn key_id(&self) -> Option<&KeyId> {
+        match self {
+            Self::Grant(id, _) | Self::Key(id) | Self::Tag(id, _) | Self::Import(id, _) | Self::Departure(id) => {
+                Some(id)
+            }
+            Self::Tombstones | Self::Alias(..) => None,
+        }
+    }
+
     /// Returns whether a restore of single-Region keys without their aliases and grants needs this tombstone.
     #[must_use]
     pub fn is_part_of_single_region_key(&self) -> bool {

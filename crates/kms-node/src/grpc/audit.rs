@@ -213,6 +213,14 @@ impl Audit for AuditService {
             Ok(begun) => begun,
             Err(refused) => return recording.finish(Err(refused)).await,
         };
+        // On a full volume the draft could end the node. The signed note of each move is then its only record after a crash.
+        if self.handles.audit.refusal().is_none()
+            && !self.handles.start_reserve.is_waiting()
+            && let Err(unrecorded) = recording.keep_draft().await
+        {
+            return recording.finish(Err(unrecorded)).await;
+        }
+
         let (sender, progress) = mpsc::channel(archiving::MESSAGES_WAITING);
         let (audit, shutdown) = (Arc::clone(&self.handles.audit), self.shutdown.clone());
         // A call that has waited for the start comes before the task that follows the format level.

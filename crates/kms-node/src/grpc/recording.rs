@@ -150,8 +150,8 @@ impl Call {
         W: Future<Output = Result<A, Status>>,
     {
         let mut recording = self.begin(handles, &request)?;
-        if let Err(error) = recording.record.keep_draft().await {
-            return recording.finish(Err(unrecorded(&error))).await;
+        if let Err(unrecorded) = recording.keep_draft().await {
+            return recording.finish(Err(unrecorded)).await;
         }
 
         let details = Arc::clone(recording.record.details());
@@ -172,6 +172,11 @@ impl Recording {
     /// Sets the authenticated principal and returns it as the caller of this request.
     pub(super) fn authenticated(&mut self, identity: Arc<Identity>) -> Caller {
         self.record.authenticated(identity)
+    }
+
+    /// Stores a draft of the record, if the call can change something. After an error it must change nothing.
+    pub(super) async fn keep_draft(&self) -> Result<(), Status> {
+        self.record.keep_draft().await.map_err(|error| unrecorded(&error))
     }
 
     /// Sets the part of the answer that the record shows.

@@ -205,6 +205,22 @@ impl RegionAudit {
         self.record_event(new_event_id(), event, None).await
     }
 
+    /// Stores the draft of an event, and returns its ID. The log gets it at the next start, unless it is discarded before.
+    ///
+    /// # Errors
+    /// Fails when the draft is not durable.
+    pub(crate) async fn draft(&self, event: ServiceEvent<'_>) -> Result<Uuid, AuditError> {
+        let event_id = new_event_id();
+        let record = ServiceRecord { event_id, time: self.clock.now(), event, control_log_index: None };
+        self.keep_draft(record.record(self.name.region())).await?;
+        Ok(event_id)
+    }
+
+    /// Removes the draft of an event.
+    pub(crate) fn discard_draft(&self, event_id: Uuid) {
+        self.drafts.discard(event_id);
+    }
+
     /// Returns the ID of an event's record. It follows from the event and from `apart`, which distinguishes events of the
     /// same kind and key. So an event that is recorded again after a crash is recognised.
     pub(crate) fn event_id(&self, event: &ServiceEvent<'_>, apart: &[&[u8]]) -> Uuid {

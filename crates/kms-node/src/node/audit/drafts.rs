@@ -133,6 +133,14 @@ impl Drafts {
         }
     }
 
+    /// Removes a draft whose change has other records, or has not happened.
+    pub(super) fn discard(&self, event_id: Uuid) {
+        let mut state = self.state.lock();
+        state.open.remove(&event_id);
+        state.batch.remove(row_key(event_id));
+        self.changed.notify_one();
+    }
+
     /// Writes the waiting rows and ends the thread. Blocks.
     pub(super) fn close(&self) {
         self.state.lock().is_closed = true;

@@ -140,7 +140,7 @@ fn table(reports: &[Report], is_partial: bool) -> String {
     fit.table(&["REGION", "RECORDS", "LAST", "CHECKPOINTS", "COUNTERSIGNED TO", "RESULT"], rows)
 }
 
-/// Sums a report up. A log is whole only if every record that its Region has ever written was read.
+/// Sums a report up. A log is whole only if it was read from its first record, and nothing shows a loss.
 fn result(report: &Report, is_partial: bool) -> String {
     if !report.is_clean() {
         return format!("{} findings", report.findings_total);
@@ -157,7 +157,7 @@ fn result(report: &Report, is_partial: bool) -> String {
     let unread: u64 = report.archived.iter().map(|unread| unread.records.1.saturating_sub(unread.records.0) + 1).sum();
     if unread > 0 {
         format!("{clean}; {unread} records not read")
-    } else if is_partial || !report.losses.is_empty() {
+    } else if is_partial || !report.losses.is_empty() || report.last_merge.is_some() {
         clean
     } else {
         "whole".to_owned()
@@ -192,6 +192,12 @@ fn findings(check: &Check, reports: &[Report]) {
                 "{region}: {loss}; declared {}; {vouching} countersigned record {}",
                 time(loss.declared.time.millis()),
                 loss.to
+            ));
+        }
+        if let Some(sequence) = report.last_merge.filter(|_| report.losses.is_empty()) {
+            output::line(format_args!(
+                "{region}: its data had gone back before record {sequence}, so the records after its last checkpoint before that \
+                 may be lost"
             ));
         }
         output::lines(report.findings.iter().map(|finding| format!("{region}: {finding}")));
@@ -231,6 +237,7 @@ pub(super) fn as_json(report: &Report) -> Value {
             "witnesses": loss.countersigners.iter().map(RegionName::as_str).collect::<Vec<_>>(),
             "may_be_archived": loss.may_be_archived,
         })).collect::<Vec<_>>(),
+        "last_merge": report.last_merge,
         "archived": report.archived.iter().map(|unread| json!({
             "time_ms": unread.time.millis(),
             "directory": unread.place,

@@ -1,6 +1,6 @@
 //! Acts on the files in the folder that this store lacks: holds dates, merges what it can, and publishes the rest.
 
-use super::self_restore::{self, COMPONENT, Pass};
+use super::self_restore::{self, Pass};
 use super::survey::{Standing, Survey};
 use super::writers::{History, Writer};
 use super::{BackupFolder, Found, Health, Phase};
@@ -9,7 +9,7 @@ use crate::node::backups::backup_file::BackupSource;
 use crate::node::backups::installation;
 use crate::node::backups::ledger::Reaction;
 use crate::node::membership::catch_up::CaughtUp;
-use kms_audit::ServiceEvent;
+use kms_audit::{MERGE_COMPONENT, ServiceEvent};
 use kms_backup::{Generation, RegionFiles};
 use kms_core::recovery::backup::Coverage;
 use kms_core::recovery::backup_folder::FolderEvidence;
@@ -261,8 +261,8 @@ impl Inspector {
             let (elapsed_ms, all) = (began.elapsed().as_millis(), problems.join("; "));
             tracing::info!(summary, problems = all, elapsed_ms, "the backup folder was merged");
             let text = format!("The Region has merged its backup folder: {summary}.");
-            self.audit(ServiceEvent::ReportRecovery { component: COMPONENT, text: &text });
-            problems.iter().for_each(|text| self.audit(ServiceEvent::ReportFault { component: COMPONENT, text }));
+            self.audit(ServiceEvent::ReportRecovery { component: MERGE_COMPONENT, text: &text });
+            problems.iter().for_each(|text| self.audit(ServiceEvent::ReportFault { component: MERGE_COMPONENT, text }));
         }
         if last.is_none_or(|last| last.problems != problems) || !merged.is_empty() {
             let merge =

@@ -4,7 +4,8 @@ use super::survey::Survey;
 use crate::node::backups::backup_file::BackupSource;
 use crate::node::backups::lost_changes::LostChanges;
 use crate::signatures::region_keys;
-use kms_audit::{ServiceEvent, Signature, SigningKeyId, Verifier as _};
+use futures::future::try_join_all;
+use kms_audit::{AuditError, MERGE_COMPONENT, ServiceEvent, Signature, SigningKeyId, Uuid, Verifier as _};
 use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::restore::{Batch, Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
@@ -14,8 +15,6 @@ use kms_types::KeyId;
 use std::collections::BTreeSet;
 use tokio::runtime::Handle;
 
-/// The component in the audit log.
-pub(super) const COMPONENT: &str = "restore";
 /// Most key IDs that fit into the text of one audit record.
 const KEYS_PER_RECORD: usize = 100;
 /// Most problems that are kept for `status`.
@@ -128,8 +127,10 @@ impl Pass<'_> {
                 Batch::EndOfShared(state) if !outcome.is_incomplete => restore(Some(state)).finish_shared().await?,
                 Batch::EndOfShared(_) => {}
                 Batch::Removals(removals) => {
+                    let drafts =
+                        self.draft_changes(removals.iter().filter_map(|(removal, _)| removal.key_id())).await?;
                     let reports = keys.restore_removals(&removals).await?;
-                    self.audit_changes(reports.iter()).await;
+                    self.audit_changes(reports.iter(), drafts).await;
                     reports.iter().for_each(|report| outcome.add_key(report));
                 }
                 Batch::Keys(parts) => {
@@ -140,10 +141,11 @@ impl Pass<'_> {
                         consent: Consent::Given,
                     });
                     let offered: Vec<_> = offered.collect();
+                    let drafts = self.draft_changes(offered.iter().map(|offered| &offered.key.record.key_id)).await?;
                     // Together, so that the keys share the syncs of both logs.
                     let reports =
                         futures::future::join_all(offered.iter().map(|key| keys.restore(&details, key))).await;
-                    self.audit_changes(reports.iter().flatten()).await;
+                    self.audit_changes(reports.iter().flatten(), drafts).await;
 
                     for (offered, report) in offered.iter().zip(reports) {
                         let report = report?;
@@ -166,16 +168,30 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Names the keys that a batch has changed in the audit log.
-    async fn audit_changes<'r>(&self, reports: impl Iterator<Item = &'r KeyReport>) {
+    /// Stores drafts that name the keys of a batch, for the case that the node ends before [`Self::audit_changes`].
+    async fn draft_changes<'k>(&self, key_ids: impl Iterator<Item = &'k KeyId>) -> Result<Vec<Uuid>, AuditError> {
+        let key_ids: Vec<&str> = key_ids.map(KeyId::as_str).collect();
+        let draft = async |key_ids: &[&str]| {
+            let text = format!(
+                "An interrupted merge of the backup folder may have changed these keys: {}.",
+                key_ids.join(", ")
+            );
+            self.source.audit.draft(ServiceEvent::ReportRecovery { component: MERGE_COMPONENT, text: &text }).await
+        };
+        try_join_all(key_ids.chunks(KEYS_PER_RECORD).map(draft)).await
+    }
+
+    /// Names the keys that a batch has changed in the audit log, in place of its drafts.
+    async fn audit_changes<'r>(&self, reports: impl Iterator<Item = &'r KeyReport>, drafts: Vec<Uuid>) {
         let changed: Vec<&str> =
             reports.filter(|report| report.is_changed).map(|report| report.key_id.as_str()).collect();
         let record = async |key_ids: &[&str]| {
             let text = format!("The merge of the backup folder has changed these keys: {}.", key_ids.join(", "));
-            self.source.audit.report(ServiceEvent::ReportRecovery { component: COMPONENT, text: &text }).await
+            self.source.audit.report(ServiceEvent::ReportRecovery { component: MERGE_COMPONENT, text: &text }).await
         };
-        if let Err(error) = futures::future::try_join_all(changed.chunks(KEYS_PER_RECORD).map(record)).await {
-            tracing::warn!(%error, keys = changed.join(","), "the keys of a merge could not be recorded");
+        match try_join_all(changed.chunks(KEYS_PER_RECORD).map(record)).await {
+            Ok(_) => drafts.into_iter().for_each(|draft| self.source.audit.discard_draft(draft)),
+            Err(error) => tracing::warn!(%error, keys = changed.join(","), "the keys of a merge could not be recorded"),
         }
     }
 }
