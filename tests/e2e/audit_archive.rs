@@ -76,7 +76,8 @@ async fn a_copy_of_an_archive_is_read_alone_with_the_records_from_before_a_lost_
     let found = cli::run(&["audit", "search", "--archive", &copy, "--operation", "kms:CreateKey", "--output", "json"]);
     assert_eq!(created_keys(&found.done().json()), keys);
 
-    // No note names the folder from before the lost disk, but its number is missing.
+    // Nothing names the folder from before the lost disk, but its number is missing.
+    std::fs::remove_dir_all(Path::new(&copy).join(format!("{AP}.folders"))).unwrap();
     std::fs::remove_dir_all(pieces(&copy, AP)[0].parent().unwrap()).unwrap();
     std::fs::remove_dir_all(Path::new(&copy).join(US)).unwrap();
     let reduced = cli::run(&["audit", "verify", "--archive", &copy]);

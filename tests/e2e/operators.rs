@@ -114,9 +114,9 @@ async fn each_operator_has_its_rights_and_its_name_in_the_records() {
     // Without an administrator's certificate the new one calls, and its name is not the caller's.
     is_refused(&cluster, "pager", "operator create viewer --rights admin --out more --authority ca", "has `read`");
     let creations = |name: &str| {
-        let found =
-            does(&cluster, ".", &format!("audit search --operation CreateOperator --principal {name} --output json"));
-        serde_json::from_str::<Vec<serde_json::Value>>(&found).unwrap().len()
+        let search = format!("audit search --operation CreateOperator --principal {name} --output json");
+        let found = command(&cluster, ".", &search).output().unwrap().stdout;
+        serde_json::from_slice::<Vec<serde_json::Value>>(&found).unwrap().len()
     };
     assert_eq!([creations("operator"), creations("viewer")], [4, 0]);
 

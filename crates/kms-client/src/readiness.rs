@@ -169,8 +169,8 @@ impl<'a> Survey<'a> {
     /// Lets the period of each silent Region end with its last record in the mirror.
     async fn find_last_records(&mut self) {
         for region in &self.logs.silent {
-            if let Some(last_ms) = self.logs.last_record_ms(region).await {
-                self.last_records_ms.insert(region.clone(), last_ms.min(self.now_ms));
+            if let Some(last) = self.logs.last_record(region).await {
+                self.last_records_ms.insert(region.clone(), last.time.millis().min(self.now_ms));
             }
         }
     }

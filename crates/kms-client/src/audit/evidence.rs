@@ -58,7 +58,8 @@ pub async fn ask(client: &Client) -> Result<Reported, ClientError> {
     })
 }
 
-async fn copy_of(client: &Client, region: &RegionName) -> Result<CheckpointCopy, ClientError> {
+/// Reads a Region's copy of all checkpoints.
+pub(crate) async fn copy_of(client: &Client, region: &RegionName) -> Result<CheckpointCopy, ClientError> {
     let mut audit = client.audit(region)?;
     let call = async {
         audit.read_audit_evidence(ReadAuditEvidenceRequest {}).await.map_err(|status| match status.code() {

@@ -1,8 +1,9 @@
 //! Reads a period of a Region's audit log page by page, with the reader of [`crate::audit`].
 
-use crate::audit::{OwnLogs, Sources};
+use crate::audit::{OwnLogs, Sources, evidence};
+use crate::text::time;
 use crate::{Client, ClientError, Result, access};
-use kms_audit::{CallGroup, Day, Entry, Filter, History, Page, ReadLine, Reading, RecordGap};
+use kms_audit::{CallGroup, Day, Entry, Event, Filter, History, Page, ReadLine, Reading, RecordGap};
 use kms_proto::cluster::v1::{ReplayCallsRequest, ReplayedCall};
 use kms_types::{RegionName, Timestamp};
 use parking_lot::Mutex;
@@ -10,8 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
+
+/// How far a running mirror may be behind a Region that is lost.
+const MIRROR_LAG: Duration = Duration::from_secs(10);
 
 /// The present ARN of each user, by its unique ID.
 type UserArns = BTreeMap<String, String>;
@@ -83,12 +88,38 @@ impl<'a> Logs<'a> {
         Ok(Log { reading: Some(reading), users: Arc::clone(&self.users), emptied: BTreeSet::new(), gaps: Vec::new() })
     }
 
-    /// Returns the time of a log's last record. The reading of its calls reports any error.
-    pub(super) async fn last_record_ms(&self, region: &RegionName) -> Option<u64> {
+    /// Returns a log's last record. The reading of its calls reports any error.
+    pub(super) async fn last_record(&self, region: &RegionName) -> Option<Event> {
         let history = self.history(region, Day::of(Timestamp::default())).await.ok()?;
         let (mut last, _gaps) =
             spawn_blocking(move || history.tail(&Filter::default(), 1, &|| true)).await.ok()?.ok()?;
-        Some(last.pop()?.event.time.millis())
+        Some(last.pop()?.event)
+    }
+
+    /// Returns a sentence if the other Regions know that a silent Region's log continued after the mirror's last record.
+    pub(super) async fn gap_after_mirror(&self, region: &RegionName) -> Option<String> {
+        let last = self.last_record(region).await?;
+        let known = match evidence::copy_of(self.client, self.answering().next()?).await {
+            Ok(known) => known,
+            Err(error) => {
+                return Some(format!("It is unknown whether the mirror has the last records of {region}: {error}."));
+            }
+        };
+
+        // A log that has begun again has lower numbers.
+        let has_begun_again =
+            known.breaks.iter().any(|declared| declared.log.region() == region && declared.time > last.time);
+        let checkpoints = known.checkpoints.iter().map(|signed| &signed.checkpoint);
+        let later = checkpoints.filter(|checkpoint| {
+            checkpoint.log.region() == region && (has_begun_again || checkpoint.head.sequence > last.head.sequence)
+        });
+        let signed =
+            later.map(|checkpoint| checkpoint.time).max().filter(|signed| signed.since(last.time) > MIRROR_LAG)?;
+        Some(format!(
+            "The mirror's records of {region} end at {}, but that Region has signed later ones at {}. Check the mirror.",
+            time(last.time.millis()),
+            time(signed.millis())
+        ))
     }
 
     async fn history(&self, region: &RegionName, first_day: Day) -> Result<Arc<History>> {

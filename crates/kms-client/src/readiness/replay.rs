@@ -79,6 +79,9 @@ pub(super) async fn without<'a>(
     tally.finish(&reading, forecast);
     // The verdicts hold for the calls that were read.
     gaps.extend(missing.iter().map(|gap| gap_sentence(home, gap)));
+    if period.is_mirrored {
+        gaps.extend(survey.logs.gap_after_mirror(home).await);
+    }
 
     forecast.is_unavailable |= failures.values().chain(read.as_ref().err()).any(ClientError::is_unavailable);
     forecast.gaps.extend(gaps);

@@ -214,7 +214,8 @@ impl AuditArgs {
         }
         if self.online || self.cluster.names_file() {
             sources.own = OwnLogs::Running(self.cluster.connect()?, super::runtime()?.handle());
-            if mirror.is_none() && self.cluster.names_file() {
+            // The mirror would make up for what an archive lacks, and `verify` would pass an empty one.
+            if mirror.is_none() && self.cluster.names_file() && self.archives.is_empty() {
                 sources.mirror = usual_mirror(&self.cluster);
             }
             return Ok(sources);
@@ -232,12 +233,12 @@ impl AuditArgs {
         Ok(sources)
     }
 
-    /// The same for a search, which also reads the mirror of a development cluster.
+    /// The same for a search, which also reads the mirror beside archives, and that of a development cluster.
     fn sources_to_search(&self, mirror: Option<&PathBuf>) -> anyhow::Result<Sources> {
         let mut sources = self.sources(mirror)?;
-        let is_development =
-            self.data_dir.is_none() && !self.cluster.names_file() && !matches!(sources.own, OwnLogs::None);
-        if is_development && mirror.is_none() {
+        let has_cluster = self.data_dir.is_none() && !matches!(sources.own, OwnLogs::None);
+        let has_tried = self.cluster.names_file() && self.archives.is_empty();
+        if has_cluster && mirror.is_none() && !has_tried {
             sources.mirror = usual_mirror(&self.cluster);
         }
         Ok(sources)

@@ -40,7 +40,7 @@ fn check_in_time(directory: &Path, cluster_id: ClusterId) -> anyhow::Result<()> 
     receiver.recv_timeout(LISTING_TIMEOUT).ok().context("its directory does not answer")?
 }
 
-/// Checks that a directory has records of this cluster, and that this user can list them.
+/// Checks that a directory has records of this cluster, and that this user can read them.
 fn check(directory: &Path, cluster_id: &ClusterId) -> anyhow::Result<()> {
     let unreadable = "this user cannot read it";
     ensure!(directory.try_exists().context(unreadable)?, "it is not on this machine");
@@ -49,5 +49,10 @@ fn check(directory: &Path, cluster_id: &ClusterId) -> anyhow::Result<()> {
     let folders = Folder::find(&tree, directory, Some(cluster_id)).context(unreadable)?;
     let has_records = |folder: &Folder| folder.files.log().cluster() == cluster_id && !folder.files.pieces().is_empty();
     ensure!(folders.iter().any(has_records), "it has no records of the cluster {cluster_id}");
+
+    for folder in &folders {
+        let readable = folder.files.check_access();
+        readable.with_context(|| format!("this user cannot read a file in {}", folder.path.display()))?;
+    }
     Ok(())
 }
