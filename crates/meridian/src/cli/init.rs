@@ -1,7 +1,7 @@
 //! `meridian init`: everything that the nodes of a real cluster need, one directory per Region to copy to its machine.
 
 mod administrator;
-mod backups;
+pub(super) mod backups;
 mod members;
 mod mirror;
 mod retention;

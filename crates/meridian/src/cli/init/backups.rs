@@ -17,7 +17,7 @@ const DROP_IN: &str = "backup-folder.conf";
 /// The folder of a service or a container.
 const SYSTEM_FOLDER: &str = "/var/backups/meridian";
 /// The folder of any other node, beside its `node.toml`.
-const LOCAL_FOLDER: &str = "backups";
+pub(in crate::cli) const LOCAL_FOLDER: &str = "backups";
 /// What `init` prints for `--no-backup`.
 pub(super) const DECLINED: &str = "\
 Backups           none, as --no-backup asks. A lost disk takes the Region's single-Region keys,

@@ -8,6 +8,7 @@ use super::secrets::{self, RootKey};
 use super::{inherited, names};
 use crate::cli::backup::keygen::RECIPIENT;
 use crate::cli::certificates::former::FormerCertificates;
+use crate::cli::init::backups::LOCAL_FOLDER;
 use crate::cli::init::standby;
 use crate::cli::node_directory::api_names::ApiNameArgs;
 use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY, TAKE_OFFLINE};
@@ -220,6 +221,9 @@ impl Directory {
             Some(kept) => files::copy_private(kept, &root_key)?,
             None => config::create_root_key(&root_key)?,
         }
+        if self.node_file.backup_directory() == Some(LOCAL_FOLDER) {
+            files::create_private_directory(&self.path.join(LOCAL_FOLDER))?;
+        }
         set_endpoint(&self.cluster_file, &self.node.region, Some(&self.node.address))?;
         self.node_file.write(Some(&self.peers))?;
         let (systemd, containers) = (self.node_file.is_for_systemd(), self.node_file.is_for_containers());
@@ -245,6 +249,11 @@ impl Directory {
         if let Some(folder) = self.node_file.backup_directory() {
             output::note(format_args!(
                 "The machine needs the backup folder {folder}, on another volume than the data."
+            ));
+        }
+        for setting in self.node_file.accepted_risks() {
+            output::note(format_args!(
+                "The new node has {setting} = false too. Remove that unless you accept the risk."
             ));
         }
         output::note(TAKE_OFFLINE);

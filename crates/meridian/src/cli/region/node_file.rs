@@ -160,6 +160,11 @@ impl NodeFile {
         self.text("backup.directory")
     }
 
+    /// Returns the settings with which it accepts the lack of a backup or a mirror.
+    pub(super) fn accepted_risks(&self) -> impl Iterator<Item = &'static str> {
+        ["backup.required", "audit.mirror_required"].into_iter().filter(|key| self.get(key) == Some(&false.into()))
+    }
+
     /// Returns `api.url`.
     pub(super) fn api_url(&self) -> Option<&str> {
         self.text(API_URL)
