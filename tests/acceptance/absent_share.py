@@ -60,7 +60,6 @@ if __name__ == "__main__":
         company = Company(cluster)
         (configured := Path(cluster.work.name, "configured")).mkdir()
         mount(configured)
-        with open(cluster.directory / US / "node.toml", "a") as file:
-            file.write(f'\n[audit]\narchive_to = "{configured}"\nkeep_days = 30\n')
+        cluster.configure(US, f'[audit]\narchive_to = "{configured}"\nkeep_days = 30')
         cluster.start(US)
         sys.exit(run(f"an absent share takes no records, {sys.argv[1]}"))

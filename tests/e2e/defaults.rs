@@ -1,11 +1,14 @@
 //! What a cluster from `meridian init` does about backups and the audit mirror if its operator chooses nothing.
 
+use crate::audit_mirror::{countersigned, create, mirrored};
+use crate::self_restore::{copy, put_back};
 use crate::small_disk::SmallDisk;
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, REGIONS, US, binary, cli, eventually, http1, keys};
+use meridian_tests::{AP, EU, REGIONS, US, binary, cli, eventually, http1, keys, search};
 use serde_json::json;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
@@ -226,4 +229,75 @@ async fn commands_find_the_mirror_by_the_cluster_file_or_say_that_they_do_not() 
     std::fs::rename(&records, records.with_extension("away")).unwrap();
     let plan = as_on_call(&["promote", "--from", US, "--plan"]);
     assert!(plan.stderr.contains("Continuing without the audit mirror") && plan.stdout.contains(AP), "{plan:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_usual_mirror_does_not_make_up_for_an_emptied_archive() {
+    let mut cluster = Installed::make_with_options(&[US], &[]);
+    cluster.start_all().await;
+    let _mirror = Mirror::start(&cluster);
+    let key = create(&cluster, US).await;
+    mirrored(text(&cluster.directory().join("audit-mirror")), &key).await;
+
+    let archive = cluster.directory().join("archive");
+    std::fs::create_dir(&archive).unwrap();
+    drop(cluster.cli(&["audit", "archive", "--out", text(&archive), "--keep-days", "0"]).await.done());
+    let verify = ["audit", "verify", "--archive", text(&archive)];
+    drop(cluster.cli(&verify).await.done());
+
+    let pieces = search::files(&archive).into_iter().filter(|file| file.extension().is_some_and(|it| it == "zst"));
+    pieces.for_each(|piece| std::fs::remove_file(piece).unwrap());
+    let emptied = cluster.cli(&verify).await;
+    assert_eq!(emptied.code, 1, "{emptied:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forecast_says_that_the_mirror_had_stopped_before_the_region_did() {
+    let mut cluster = Installed::make_with_options(&REGIONS, &[]);
+    REGIONS.iter().for_each(|region| cluster.configure(region, "\n[audit]\ncheckpoint_interval = \"300ms\"\n"));
+    cluster.start_all().await;
+    let mirror = Mirror::start(&cluster);
+    mirrored(text(&cluster.directory().join("audit-mirror")), &create(&cluster, US).await).await;
+    drop(mirror);
+
+    // Longer than a running mirror may be behind.
+    tokio::time::sleep(Duration::from_secs(11)).await;
+    create(&cluster, US).await;
+    countersigned(&cluster, US).await;
+    cluster.kill(US);
+
+    let forecast = cluster.cli(&["readiness", "--without", US]).await;
+    assert!(forecast.code != 0 && forecast.stdout.contains("has signed later ones"), "{forecast:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_that_has_gone_back_between_two_checkpoints_is_not_called_whole() {
+    let mut cluster = Installed::make_with_options(&[US], &[]);
+    cluster.start_all().await;
+    cluster.until_settled().await;
+    let (data, older) = (cluster.data_dir(US), cluster.directory().join("older"));
+    assert!(cluster.cli(&["audit", "verify"]).await.done().stdout.contains("whole"));
+    cluster.kill(US);
+    copy(&data, &older);
+
+    cluster.start_again(US).await;
+    let key = create(&cluster, US).await;
+    cluster.kill(US);
+    put_back(&older, &data);
+    cluster.start_again(US).await;
+    drop(cluster.done(US, "DescribeKey", &json!({ "KeyId": key })).await);
+
+    let verified = cluster.cli(&["audit", "verify"]).await.done().stdout;
+    assert!(!verified.contains("whole") && verified.contains("had gone back"), "{verified}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_added_region_gets_its_backup_folder() {
+    let mut cluster = Installed::make_with_options(&[US, EU], &[]);
+    cluster.start_all().await;
+    cluster.add(AP).await;
+
+    cluster.until_settled().await;
+    create(&cluster, AP).await;
+    assert!(!search::files(&cluster.directory().join(AP).join("backups")).is_empty());
 }
