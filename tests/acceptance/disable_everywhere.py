@@ -263,7 +263,7 @@ def a_witness_completes_the_majority_for_the_order() -> None:
         equal(state(pair.kms(EU), key_id), "Disabled")
 
         pair.stop(EU, signal.SIGKILL)
-        exits_with(UNAVAILABLE, "only witnesses answer", key_id, "--everywhere", "--yes", file=pair.file)
+        exits_with(UNAVAILABLE, "no Region reaches a majority", key_id, "--everywhere", "--yes", file=pair.file)
 
 
 def user_without_policies(name: str) -> dict[str, Any]:

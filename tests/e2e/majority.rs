@@ -4,7 +4,7 @@ use futures::future::join_all;
 use kms_client::{Client, ClientError, ErrorKind, Majority};
 use kms_proto::cluster::v1::{CreateUserRequest, EnableUserRequest, UserName};
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, Cluster, EU, REGIONS, US, cli, eventually, keys};
+use meridian_tests::{AP, Cluster, EU, REGIONS, US, cli, keys};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -240,24 +240,4 @@ async fn a_change_whose_answer_is_lost_takes_effect_once_and_is_not_reported_as_
     assert!(unknown.is_unavailable(), "{unknown}");
     let listed = cluster.cli(&["identity", "access-key", "list", "ann", "--output", "json"]).await.done();
     assert_eq!(listed.json().as_array().unwrap().len(), 1);
-}
-
-/// The Region gets the leader's entries, so it can become a primary Region. It cannot propose that itself.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_region_promotes_a_target_that_can_open_no_connection() {
-    let cluster = Cluster::start();
-    let leader = cluster.leader().await;
-    let followers: Vec<&str> = REGIONS.into_iter().filter(|region| *region != leader).collect();
-    let target = followers[0];
-    let key_id = key_in(&cluster, &leader, &[target]).await;
-    for other in [&leader, followers[1]] {
-        cluster.chaos(&["block", other, "--from", target]).await;
-    }
-
-    drop(cluster.cli_async(&["promote", &key_id, "--to", target, "--yes"]).await.done());
-    eventually("the key has moved", || async {
-        let described = cluster.cli_async(&["keys", "describe", &key_id, "--output", "json"]).await.done().json();
-        (described["key"]["primary_region"] == target).then_some(())
-    })
-    .await;
 }

@@ -83,7 +83,7 @@ pub enum PromoteError {
     /// A majority of Regions cannot be reached.
     #[error(
         "no majority of Regions is within reach, so no change of shared properties can be committed; \
-         bring Regions back first"
+         `meridian status` names the cause"
     )]
     NoMajority,
     /// The plan has obstacles.

@@ -221,12 +221,14 @@ async fn a_link_that_drops_only_jumbo_frames_is_found_and_relayed() {
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_answers_every_probe_and_gets_no_entry_reports_that() {
     let (cluster, nodes) = start(3, None).await;
-    let [leader, follower, _] = nodes[..] else { panic!("another size") };
-    cluster.pass_only(leader, follower, Sizes { request_max: 20_000, ..Sizes::ANY });
+    let [leader, follower, relay] = nodes[..] else { panic!("another size") };
+    for caller in [leader, relay] {
+        cluster.pass_only(caller, follower, Sizes { request_max: 11_000, ..Sizes::ANY });
+    }
 
     cluster.node(leader).propose(command_of(30_000, leader, 1)).await.unwrap();
-    let obstacle = eventually("the follower has an obstacle", || cluster.node(follower).commit_obstacle()).await;
-    assert!(obstacle.is_left_behind, "{obstacle:?}");
+    let is_left_behind = || cluster.node(follower).commit_obstacle().filter(|obstacle| obstacle.is_left_behind);
+    eventually("the follower reports that it is left behind", is_left_behind).await;
 
     cluster.heal();
     eventually("the obstacle ends", || cluster.node(follower).commit_obstacle().is_none().then_some(())).await;

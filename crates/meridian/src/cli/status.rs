@@ -83,7 +83,7 @@ fn material(status: &RegionStatus) -> String {
     match (status.keys_behind, status.keys_staged) {
         (0, 0) => "current".to_owned(),
         (0, staged) => format!("current, {staged} rotating"),
-        (behind, _) => format!("{behind} keys behind"),
+        (behind, _) => format!("{} behind", kms_client::text::counted(behind, "key")),
     }
 }
 
