@@ -34,10 +34,15 @@ impl Service {
         check_symmetric(&entry)?;
         check_own_material(&entry)?;
         check_is_primary(&entry, "EnableKeyRotation")?;
-        if entry.rotation().is_some_and(|schedule| schedule.period_days == period_days) {
+
+        // Only the control log knows whether this Region's copy of a shared schedule is current.
+        let unchanged = entry.rotation().filter(|schedule| schedule.period_days == period_days);
+        if unchanged.is_some() && entry.set.is_none() {
             return Ok(());
         }
-        let next_at = self.now().plus(self.config().day_length.days(period_days));
+
+        let after_period = self.now().plus(self.config().day_length.days(period_days));
+        let next_at = unchanged.map_or(after_period, |schedule| schedule.next_at);
         self.set_rotation(&caller.details, &entry, Some(RotationSchedule { period_days, next_at })).await
     }
 

@@ -6,6 +6,9 @@ use kms_core::control::ControlBody;
 use kms_service::KmsError;
 use kms_service::operations::create_alias::CreateAliasRequest;
 use kms_service::operations::create_key::CreateKeyRequest;
+use kms_service::operations::disable_key_rotation::DisableKeyRotationRequest;
+use kms_service::operations::enable_key_rotation::EnableKeyRotationRequest;
+use kms_service::operations::get_key_rotation_status::GetKeyRotationStatusRequest;
 use kms_service::operations::list_key_rotations::{IncludeKeyMaterial, ListKeyRotationsRequest};
 use kms_service::operations::list_keys::ListKeysRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
@@ -149,6 +152,35 @@ async fn a_move_is_refused_if_the_key_has_moved_on_since_an_identical_one() {
 
     let refusal = move_key(&cluster, &key_id, A, B).await.unwrap_err();
     assert_eq!(Err(refusal), move_key(&cluster, &key_id, A, B).await, "as without the earlier request");
+}
+
+#[tokio::test]
+async fn rotation_is_not_reported_as_enabled_by_a_region_that_lacks_its_disabling() {
+    let cluster = Cluster::new(&[A, B, C]);
+    let key_id = cluster.key_in(&[A, B]).await;
+    let enable = async || {
+        let request = EnableKeyRotationRequest { key_id: key_id.clone(), rotation_period_in_days: None };
+        cluster.at(A).enable_key_rotation(admin(request)).await
+    };
+    let next_date = async || {
+        let request = GetKeyRotationStatusRequest { key_id: key_id.clone() };
+        cluster.at(B).get_key_rotation_status(admin(request)).await.unwrap().next_rotation_date
+    };
+    enable().await.unwrap();
+    let first_date = next_date().await;
+    cluster.advance_days(10);
+    enable().await.unwrap();
+    assert_eq!(next_date().await, first_date, "a repetition postpones nothing");
+
+    cluster.set_link(A, Link::Deaf);
+    let disable = DisableKeyRotationRequest { key_id: key_id.clone() };
+    assert_eq!(cluster.at(A).disable_key_rotation(admin(disable)).await, Err(KmsError::OutcomeUnknown));
+    cluster.set_link(A, Link::Away);
+    enable().await.unwrap_err();
+
+    cluster.set_link(A, Link::Lagging);
+    enable().await.unwrap();
+    assert!(next_date().await.is_some());
 }
 
 #[tokio::test]
