@@ -59,7 +59,7 @@ impl Majority {
     }
 
     /// Makes a change with `call`. If the Region fails meanwhile, repeats it through another one that reaches a majority.
-    /// So a second call must have no further effect, or be refused.
+    /// The first call can still arrive after that, and after later changes. It must then be refused, or give no access.
     ///
     /// # Errors
     /// Returns the Region's refusal. The error is `Unavailable` whenever the change may have taken effect.
@@ -97,7 +97,7 @@ impl Majority {
         }
     }
 
-    /// Makes a change that would take effect again if it were repeated, such as a new access key.
+    /// Makes a change that must not take effect twice, such as a new access key or a policy.
     ///
     /// # Errors
     /// Returns the Region's refusal, or an error that says that the change may have taken effect.
@@ -107,7 +107,7 @@ impl Majority {
     {
         match call(self.region()).await {
             Err(error) if error.has_unknown_outcome() => Err(ClientError::unavailable(format!(
-                "{error}. Check whether the change exists before you repeat the command, which would make it again"
+                "{error}. The change can still take effect when that Region reaches a majority again. Check it then, even if you repeat or undo it now"
             ))),
             outcome => outcome,
         }

@@ -212,34 +212,22 @@ impl Target {
         Ok(self.client.ask(&self.majority.region(), call).await?)
     }
 
-    /// Makes a change of users or managed policies that a repetition cannot make twice.
-    async fn change_users<R: Clone, T>(
+    /// Makes a change of users or managed policies.
+    async fn change_users<R, T>(
         &self,
         call: fn(&mut IdentityClient, R) -> Reply<'_, T>,
         request: R,
     ) -> anyhow::Result<T> {
-        let request = &request;
-        let change = |region| async move {
-            self.client.change(&region, call(&mut self.client.identity(&region)?, request.clone())).await
-        };
-        Ok(self.majority.change(change).await?)
+        self.change(call(&mut self.users()?, request)).await
     }
 
-    /// Makes a change of roles that a repetition cannot make twice.
-    async fn change_roles<R: Clone, T>(
-        &self,
-        call: fn(&mut RolesClient, R) -> Reply<'_, T>,
-        request: R,
-    ) -> anyhow::Result<T> {
-        let request = &request;
-        let change = |region| async move {
-            self.client.change(&region, call(&mut self.client.roles(&region)?, request.clone())).await
-        };
-        Ok(self.majority.change(change).await?)
+    /// Makes a change of roles.
+    async fn change_roles<R, T>(&self, call: fn(&mut RolesClient, R) -> Reply<'_, T>, request: R) -> anyhow::Result<T> {
+        self.change(call(&mut self.roles()?, request)).await
     }
 
-    /// Makes a change that adds something each time: an access key, a version or a session token key.
-    async fn changed_once<T>(&self, call: Reply<'_, T>) -> anyhow::Result<T> {
+    /// Makes a change without repeating it. A first attempt that arrives late could undo a later revocation.
+    async fn change<T>(&self, call: Reply<'_, T>) -> anyhow::Result<T> {
         let change = |region| async move { self.client.change(&region, call).await };
         Ok(self.majority.change_once(change).await?)
     }

@@ -65,11 +65,7 @@ impl Target {
             EntityKind::Policy | EntityKind::Unspecified => {}
         }
 
-        let is_new_version = matches!(change, Change::CreateVersion(_));
         let request = pb::ChangeEntityRequest { entity: Some(self.entity_name(kind, name)), change: Some(change) };
-        if is_new_version {
-            return self.changed_once(self.users()?.change_entity(request)).await.map(drop);
-        }
         self.change_users(IdentityClient::change_entity, request).await.map(drop)
     }
 

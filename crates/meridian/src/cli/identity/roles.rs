@@ -178,7 +178,7 @@ impl Target {
                     confirm("This ends all sessions of all roles.", yes)?;
                 }
                 let request = pb::RotateSessionKeyRequest { end_sessions };
-                let epoch = self.changed_once(self.roles()?.rotate_session_key(request)).await?.epoch;
+                let epoch = self.change_roles(RolesClient::rotate_session_key, request).await?.epoch;
                 let ended = if end_sessions { "; all earlier sessions have ended" } else { "" };
                 let value = json!({ "epoch": epoch, "sessions_ended": end_sessions });
                 self.done(&format!("new sessions use the session token key of epoch {epoch}{ended}"), value)

@@ -162,7 +162,7 @@ impl Target {
     pub(super) async fn access_key(self, command: AccessKeyCommand) -> anyhow::Result<()> {
         match command {
             AccessKeyCommand::Create { user, xks: true } => {
-                let created = self.changed_once(self.users()?.create_xks_access_key(self.user_name(user))).await?;
+                let created = self.change_users(IdentityClient::create_xks_access_key, self.user_name(user)).await?;
                 let id = created.access_key.unwrap_or_default().access_key_id;
                 let credential = json!({ "AccessKeyId": id, "RawSecretAccessKey": created.secret_access_key });
                 output::json(
@@ -170,7 +170,7 @@ impl Target {
                 )
             }
             AccessKeyCommand::Create { user, xks: false } => {
-                let created = self.changed_once(self.users()?.create_access_key(self.user_name(user))).await?;
+                let created = self.change_users(IdentityClient::create_access_key, self.user_name(user)).await?;
                 let key = created.access_key.unwrap_or_default();
                 let secret = created.secret_access_key;
                 let text = format!(
