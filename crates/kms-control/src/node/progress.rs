@@ -94,28 +94,45 @@ impl Commits {
     }
 }
 
+/// How long a fault has lasted, less the time without it. A short break therefore does not hide a fault.
+#[derive(Default)]
+struct Persistence {
+    balance: Duration,
+    /// When it was last observed, and whether it was present.
+    last: Option<(Instant, bool)>,
+}
+
+impl Persistence {
+    /// Records an observation. Returns whether the fault is present, and has lasted for `patience`.
+    fn observe(&mut self, is_present: bool, patience: Duration) -> bool {
+        self.balance = match self.last.replace((Instant::now(), is_present)) {
+            Some((at, true)) => (self.balance + at.elapsed()).min(patience * 2),
+            Some((at, false)) => self.balance.saturating_sub(at.elapsed()),
+            None => Duration::ZERO,
+        };
+        is_present && self.balance >= patience
+    }
+}
+
 /// Applies the rule after each probe. A node is refused once the reason has lasted for as long as an election may take, and
 /// accepted again as soon as the reason is gone.
 pub(super) async fn apply_rule(inner: Arc<Inner>) {
     let patience = Duration::from_millis(inner.config.election_max_ms);
     let mut commits = Commits { role: None, applied: 0, last_able: Instant::now() };
-    let mut apart_since: BTreeMap<u64, Instant> = BTreeMap::new();
-    let mut hindered_since = None;
+    let mut separations: BTreeMap<u64, Persistence> = BTreeMap::new();
+    let mut hindrance = Persistence::default();
     loop {
         inner.probes.updated.notified().await;
         let connected = inner.connected();
 
         let apart = inner.apart_from_own_majority(&connected);
-        apart_since.retain(|node_id, _| apart.contains(node_id));
         let mut refused_as_hub = BTreeSet::new();
-        for node_id in apart {
-            if apart_since.entry(node_id).or_insert_with(Instant::now).elapsed() >= patience {
-                refused_as_hub.insert(node_id);
+        for member in inner.members.peers() {
+            if separations.entry(member.node_id).or_default().observe(apart.contains(&member.node_id), patience) {
+                refused_as_hub.insert(member.node_id);
             }
         }
-
-        hindered_since = inner.obstacle().map(|_obstacle| hindered_since.unwrap_or_else(Instant::now));
-        let is_hindered = hindered_since.is_some_and(|since| since.elapsed() >= patience);
+        let is_hindered = hindrance.observe(inner.obstacle().is_some(), patience);
 
         let refused = &refused_as_hub | &inner.refused_by_hubs(&connected);
         let status = inner.status();

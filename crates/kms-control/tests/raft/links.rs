@@ -258,6 +258,21 @@ async fn flapping_links_cause_one_election_at_most() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_leader_that_can_be_called_only_for_moments_is_replaced() {
+    let (cluster, nodes) = start(3, None).await;
+    let [leader, first, second] = nodes[..] else { panic!("another size") };
+    for _ in 0..4 {
+        cluster.cut_calls(first, leader);
+        cluster.cut_calls(second, leader);
+        sleep(Duration::from_secs(4)).await;
+        cluster.heal();
+        sleep(Duration::from_millis(500)).await;
+    }
+
+    assert_ne!(cluster.leader_among(&nodes).await, leader);
+}
+
+#[tokio::test(start_paused = true)]
 async fn large_entries_on_slow_links_to_all_followers_cause_no_election() {
     let (cluster, nodes) = start(3, None).await;
     let leader = nodes[0];
