@@ -136,6 +136,9 @@ async fn a_folder_beside_the_data_is_a_finding_until_another_volume_is_mounted()
     drop(cluster.done(US, "CreateKey", &json!({})).await);
     assert!(until_findings(&cluster, &["not-backed-up"]).await.contains(&advice));
     until_keys_without_backup(&cluster, 1).await;
+    // No other Region has the control log.
+    drop(cluster.done(US, "CreateKey", &json!({ "MultiRegion": true })).await);
+    until_keys_without_backup(&cluster, 2).await;
 
     let Some(_disk) = SmallDisk::over(&folder, "64m") else { return };
     until_findings(&cluster, &[]).await;
@@ -153,6 +156,7 @@ async fn the_setting_accepts_the_lack_of_a_folder_but_not_the_loss_of_a_disk() {
     assert!(check(&cluster).stderr.contains("it has no backup folder"));
     cluster.start_all().await;
     drop(cluster.done(US, "CreateKey", &json!({})).await);
+    drop(cluster.done(US, "CreateKey", &json!({ "MultiRegion": true })).await);
     until_findings(&cluster, &["not-backed-up"]).await;
     until_keys_without_backup(&cluster, 1).await;
 

@@ -182,7 +182,7 @@ pub fn keys_without_backup(regional: &RegionalState, control: &ControlState, bac
 /// Returns whether [`keys_without_backup`] counts a key.
 #[must_use]
 pub fn is_without_backup(record: &KeyRecord, control: &ControlState, backed_up: Option<Timestamp>) -> bool {
-    let set = control.key_set(&record.key_id);
+    let set = control.key_set(&record.key_id).filter(|_| has_second_member(control));
     record.materials.iter().any(|version| {
         // The control log has generated material of a multi-Region key, and each Region its own import.
         let is_elsewhere = set
@@ -190,4 +190,9 @@ pub fn is_without_backup(record: &KeyRecord, control: &ControlState, backed_up: 
             .is_some_and(|shared| version.import.is_none() || shared.imported_by.len() > 1);
         version.is_present() && !is_elsewhere && backed_up.is_none_or(|at| version.created_at >= at)
     })
+}
+
+/// Returns whether the control log outlasts the loss of one disk.
+fn has_second_member(control: &ControlState) -> bool {
+    control.regions().filter(|entry| control.takes_keys(&entry.region)).count() > 1
 }

@@ -16,6 +16,7 @@ use history::BackupHistory;
 use kms_core::recovery::backup::Coverage;
 use kms_core::verdict::BackupGap;
 use kms_service::PublishedState;
+use kms_types::Timestamp;
 use placement::Placement;
 use positions::Reached;
 use reporter::Reporter;
@@ -59,12 +60,23 @@ impl Backups {
 
     /// Counts the keys with material that is on this Region's disk only, and in no backup.
     pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
-        if let Some(BackupGap::OnDataFileSystem(_) | BackupGap::InContainer(_)) = self.placement.gap() {
-            return self.made.keys_without_backup(published, None);
+        if self.covers_all_keys() {
+            return 0;
         }
-        match &self.folder {
-            Some(folder) if folder.is_current() => 0,
-            Some(_) | None => self.made.keys_without_backup(published, self.made.last()),
-        }
+        self.made.keys_without_backup(published, self.last_backup())
+    }
+
+    /// Returns whether the folder has every change, and outlasts the loss of the disk.
+    pub(crate) fn covers_all_keys(&self) -> bool {
+        !self.is_folder_lost_with_disk() && self.folder.as_ref().is_some_and(|folder| folder.is_current())
+    }
+
+    /// Returns the time of the last backup, unless a lost disk would take that too.
+    pub(crate) fn last_backup(&self) -> Option<Timestamp> {
+        self.made.last().filter(|_| !self.is_folder_lost_with_disk())
+    }
+
+    fn is_folder_lost_with_disk(&self) -> bool {
+        matches!(self.placement.gap(), Some(BackupGap::OnDataFileSystem(_) | BackupGap::InContainer(_)))
     }
 }

@@ -36,8 +36,7 @@ pub(super) fn find(handles: &Handles, request: &pb::FindKeysRequest) -> Result<p
     let named: Vec<_> = request.key_ids.iter().map(|id| KeyId::parse(id).map_err(invalid)).collect::<Result<_, _>>()?;
     let (after, filter) = (cursor(&request.after_key_id)?, request.filter.clone().unwrap_or_default());
     let limit = usize::try_from(request.limit).unwrap_or(KEYS_MAX).clamp(1, KEYS_MAX);
-    let (is_covered, backed_up) =
-        (handles.backups.folder.as_ref().is_some_and(|folder| folder.is_current()), handles.backups.made.last());
+    let (is_covered, backed_up) = (handles.backups.covers_all_keys(), handles.backups.last_backup());
     let mut page = pb::FindKeysResponse::default();
     handles.service.published().read(|regional, control| {
         if !named.is_empty() {
