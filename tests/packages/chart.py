@@ -241,7 +241,7 @@ def a_new_pod_has_the_keys_and_the_backups_of_the_former_one() -> None:
     start(US)
     eventually("the new pod is ready", lambda: passes(US, "readinessProbe"))
     equal(kms(US).decrypt(CiphertextBlob=blob)["Plaintext"], b"dawn")
-    call(*operator("restore", f"{US}-0/backups", "--identity=keys/identity.key", "--verify"))
+    call(*operator("restore", f"{US}-0/backups", "--identity=prod/backup-keys/identity.key", "--verify"))
 
 
 @claim
