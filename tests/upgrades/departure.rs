@@ -1,12 +1,15 @@
-//! A released version keeps no record of the replicas that left with their Region. The upgrade adds it without a restart.
+//! Versions before 0.6 keep no record of the replicas that left with their Region. The upgrade adds it without a restart.
 
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
 use meridian_tests::{EU, REGIONS, US, binary, eventually, keys, refused};
 use std::path::Path;
 
+/// The first format level at which a Region records that at once.
+const RECORDED_FROM: u64 = 11;
+
 /// Removes and adds a Region with a released version, upgrades the cluster, and restores its backups to a new one.
-pub(crate) async fn is_recorded_when_the_upgrade_is_finished(released: &Path) {
+pub(crate) async fn is_recorded_when_the_upgrade_is_finished(released: &Path, level: u64) {
     let backups = BackupFolder::create();
     let mut lost = Installed::make_with(released, &REGIONS, &[]);
     lost.serve_http();
@@ -30,10 +33,12 @@ pub(crate) async fn is_recorded_when_the_upgrade_is_finished(released: &Path) {
     }
     lost.until_settled().await;
     drop(lost.cli(&["upgrade", "finish", "--yes"]).await.done());
-    eventually("the Region has recorded the departure", || async {
-        lost.log(EU).contains("has taken tombstones from the control log").then_some(())
-    })
-    .await;
+    if level < RECORDED_FROM {
+        eventually("the Region has recorded the departure", || async {
+            lost.log(EU).contains("has taken tombstones from the control log").then_some(())
+        })
+        .await;
+    }
     let (of_us, of_eu) = (backups.back_up(&lost, US, "us").await, backups.back_up(&lost, EU, "eu").await);
     drop(lost);
 

@@ -4,8 +4,11 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, binary};
 use std::path::Path;
 
+/// The first format level whose version records the certificates of nodes.
+const RECORDED_FROM: u64 = 11;
+
 /// Replaces a node of a released version while only one Region runs the version under test.
-pub(crate) async fn loses_its_certificate(released: &Path) {
+pub(crate) async fn loses_its_certificate(released: &Path, level: u64) {
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.start_all().await;
     cluster.until_settled().await;
@@ -25,5 +28,6 @@ pub(crate) async fn loses_its_certificate(released: &Path) {
     cluster.start_again_with(AP, binary::meridian()).await;
     let finish = ["upgrade", "finish", "--yes", "--without", EU];
     let finished = cluster.cli_with(binary::meridian(), &finish).await.done();
-    assert!(finished.stderr.contains(&format!("the certificate of a former node of {EU}")), "{finished:?}");
+    let warns = finished.stderr.contains(&format!("the certificate of a former node of {EU}"));
+    assert_eq!(warns, level < RECORDED_FROM, "{finished:?}");
 }

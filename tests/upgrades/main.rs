@@ -49,9 +49,9 @@ fn main() -> ExitCode {
                     say("upgrades: a stale folder and an older copy undo no request that the cluster knows of");
                 }
                 if level >= MEMBERS_TRIED_FROM {
-                    runtime.block_on(former_node::loses_its_certificate(binary));
+                    runtime.block_on(former_node::loses_its_certificate(binary, level));
                     say("upgrades: a node that is replaced during the upgrade loses its certificate");
-                    runtime.block_on(departure::is_recorded_when_the_upgrade_is_finished(binary));
+                    runtime.block_on(departure::is_recorded_when_the_upgrade_is_finished(binary, level));
                     say("upgrades: a replica that left with its Region does not return in a new cluster");
                 }
                 if level < new_findings::FINDING_FROM {

@@ -24,7 +24,7 @@ pub(crate) async fn begin_when_the_upgrade_is_finished(released: &Path) {
     let plan = cluster.cli(&["upgrade", "status"]).await.done();
     assert_eq!(plan.stdout.matches("#not-backed-up").count(), REGIONS.len(), "{plan:?}");
     let finished = cluster.cli(&["upgrade", "finish", "--yes"]).await.done();
-    assert!(finished.stdout.contains("#not-backed-up"), "{finished:?}");
+    assert!(finished.stderr.contains("#not-backed-up"), "{finished:?}");
     eventually("every Region has the finding", || async {
         let status = cluster.cli(&["status"]).await;
         (status.code == 69 && status.stdout.matches("#not-backed-up").count() == REGIONS.len()).then_some(())

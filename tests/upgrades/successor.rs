@@ -9,6 +9,8 @@ use std::path::Path;
 pub(crate) const STAMPS_FROM: u64 = 8;
 /// The first one at which a restore records when its replica began, so that no later restore has to ask.
 const LINEAGE_FROM: u64 = 9;
+/// The first one at which the backup of an older copy is partial, and leaves a Region that has no other one incomplete.
+const PARTIAL_FROM: u64 = 11;
 
 /// Checks that no data of a released version with this format level gives a successor the access of a deleted replica.
 pub(crate) async fn gets_no_access(released: &Path, level: u64) {
@@ -22,21 +24,26 @@ pub(crate) async fn gets_no_access(released: &Path, level: u64) {
 
     for [first, second] in [["deleted", "successor"], ["successor", "deleted"]] {
         let mut new = Installed::start(&REGIONS, &[]).await;
-        restore(&backups, &new, first, false).await;
+        if first == "deleted" {
+            restore_only_the_deleted_replica(&backups, binary::meridian(), &new, level).await;
+        } else {
+            restore(&backups, &new, first, false).await;
+        }
         restore(&backups, &new, second, level < STAMPS_FROM).await;
         restart(&mut new).await;
         assert_eq!(backups.access_to_successor(&new).await, 0, "{first}, then {second}");
     }
     after_an_earlier_restore(&backups, released, level).await;
-    after_a_restore_of_the_deleted_replica(&backups, released, level < STAMPS_FROM).await;
+    after_a_restore_of_the_deleted_replica(&backups, released, level).await;
 }
 
 /// The released version has restored the deleted replica. Without stamps, that one then looks newer than its successor.
-async fn after_a_restore_of_the_deleted_replica(backups: &DeletedReplica, released: &Path, asks: bool) {
+async fn after_a_restore_of_the_deleted_replica(backups: &DeletedReplica, released: &Path, level: u64) {
+    let asks = level < STAMPS_FROM;
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.start_all().await;
     cluster.until_settled().await;
-    drop(backups.restore(released, &cluster, "deleted", &[]).await.done());
+    restore_only_the_deleted_replica(backups, released, &cluster, level).await;
     restart(&mut cluster).await;
     drop(cluster.cli(&["upgrade", "finish", "--yes"]).await.done());
     for name in ["successor", "deleted"] {
@@ -81,6 +88,18 @@ async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, lev
         let records = cluster.cli(&["audit", "search", "--operation", "RestoreKeys", "--output", "json"]).await.done();
         assert!(records.stdout.contains("sameReplicaKeyIds"), "{records:?}");
     }
+}
+
+/// Restores the backup of the older copy to an empty Region, and gives up what it may lack.
+async fn restore_only_the_deleted_replica(backups: &DeletedReplica, program: &Path, cluster: &Installed, level: u64) {
+    let answer = backups.restore(program, cluster, "deleted", &[]).await;
+    if level < PARTIAL_FROM {
+        drop(answer.done());
+        return;
+    }
+
+    assert!(answer.code == 1 && answer.stderr.contains("the backup is partial"), "{answer:?}");
+    drop(cluster.cli_with(program, &["region", "stop-waiting", EU, "--yes"]).await.done());
 }
 
 /// Restores a backup, and answers the question if the restore `asks`.
