@@ -358,7 +358,7 @@ def a_new_authority_ends_the_former_operator_certificate() -> None:
     heading = "Replace the authority"
     holds("Step 2 of 4" in follow(heading, 0, 1, 2, 3), "every Region trusts both authorities")
     follow("Back up every day")
-    follow("Renew certificates", 2)
+    follow("Renew certificates", 2, 3)
     holds("Step 3 of 4" in follow(heading, 3), "the backup timer and the mirror have new certificates")
     holds("Step 4 of 4" in follow(heading, 4, 5, 3), "every Region has a new certificate")
     holds("is replaced" in follow(heading, 1, 2, 3), "every Region has dropped the former authority")
