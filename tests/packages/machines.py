@@ -6,6 +6,7 @@ import re
 import select
 import subprocess
 import sysconfig
+import tempfile
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -33,6 +34,7 @@ class Machines:
     def __init__(self) -> None:
         self.network = f"{PREFIX}-machines-{os.getpid()}"
         self.containers: dict[str, str] = {}
+        self.disks = tempfile.TemporaryDirectory(prefix=f"{PREFIX}-disks-")
 
     def __enter__(self) -> Self:
         recipe = Path(__file__).with_name("machine.Dockerfile").read_text()
@@ -44,6 +46,7 @@ class Machines:
     def __exit__(self, *_: object) -> None:
         self.destroy(*self.containers)
         call("docker", "network", "rm", self.network)
+        self.disks.cleanup()
 
     def create(self, *hosts: str) -> None:
         """Starts empty machines, and waits until they have booted."""
@@ -53,19 +56,28 @@ class Machines:
             *("--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined"),
             # A node recognises a copy of its data by the creation time of a file, which an overlay may not have.
             "--volume=/var/lib",
-            # The other volume that docs/install.md asks for.
-            "--tmpfs=/var/backups",
             f"--volume={sysconfig.get_path('purelib')}:/opt/python:ro",
         ]
         for host in hosts:
             names = [f"--name={self.network}-{host}", f"--hostname={host}", f"--network-alias={host}.{DOMAIN}"]
-            self.containers[host] = call("docker", "run", "--detach", *names, *options, IMAGE)
+            # The other volume that docs/install.md asks for.
+            backups = f"--volume={self._new_disk(host)}:/var/backups"
+            self.containers[host] = call("docker", "run", "--detach", *names, *options, backups, IMAGE)
         for host in hosts:
             eventually(f"{host} has booted", lambda host=host: self.succeeds(host, "systemctl is-system-running"))
 
     def destroy(self, *hosts: str) -> None:
         for host in hosts:
             call("docker", "rm", "--force", "--volumes", self.containers.pop(host))
+            call("umount", Path(self.disks.name, host))
+
+    def _new_disk(self, host: str) -> Path:
+        """Mounts an empty file system for a machine, and returns where."""
+        directory, image = Path(self.disks.name, host), Path(self.disks.name, f"{host}.img")
+        directory.mkdir(exist_ok=True)
+        call("mkfs.ext4", "-q", "-F", image, "512M")
+        call("mount", "-o", "loop", image, directory)
+        return directory
 
     def put(self, host: str, file: Path, name: str) -> None:
         """Copies a file into the administrator's home directory."""
