@@ -140,7 +140,15 @@ async fn a_folder_beside_the_data_is_a_finding_until_another_volume_is_mounted()
     drop(cluster.done(US, "CreateKey", &json!({ "MultiRegion": true })).await);
     until_keys_without_backup(&cluster, 2).await;
 
-    let Some(_disk) = SmallDisk::over(&folder, "64m") else { return };
+    let Some(_memory) = SmallDisk::over(&folder, "64m") else { return };
+    eventually("a folder in memory is no backup either", || async {
+        let status = cluster.cli(&["status"]).await;
+        (status.code == 69 && status.stdout.contains("is in memory")).then_some(())
+    })
+    .await;
+    until_keys_without_backup(&cluster, 2).await;
+
+    let _disk = SmallDisk::stored_in(&cluster.directory().join("volume.img"), &folder);
     until_findings(&cluster, &[]).await;
     until_keys_without_backup(&cluster, 0).await;
     assert!(check(&cluster).stdout.contains("is correct"));

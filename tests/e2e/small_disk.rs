@@ -25,6 +25,13 @@ impl SmallDisk {
         }
         Some(disk)
     }
+
+    /// Mounts an empty file system that is not in memory, because it is stored in the file `image`.
+    pub(crate) fn stored_in(image: &Path, directory: &Path) -> Self {
+        assert!(Command::new("mkfs.ext4").arg("-q").arg(image).arg("64M").status().unwrap().success());
+        assert!(Command::new("mount").args(["-o", "loop"]).args([image, directory]).status().unwrap().success());
+        Self(directory.to_path_buf())
+    }
 }
 
 fn mount(directory: &Path, options: &str) -> bool {

@@ -84,6 +84,8 @@ pub enum BackupGap {
     OnDataFileSystem(String),
     /// Its backup folder has this path, and would be lost together with its container.
     InContainer(String),
+    /// Its backup folder has this path, and would be empty after a restart of the machine.
+    InMemory(String),
 }
 
 /// What keeps a Region from committing.

@@ -19,6 +19,10 @@ fn of_backup(condition: &Condition) -> Option<Finding> {
             format!("its backup folder {directory} is on the same file system as its data"),
             format!("Mount another volume at {directory}, writable for the node's user"),
         ),
+        BackupGap::InMemory(directory) => (
+            format!("its backup folder {directory} is in memory"),
+            format!("Mount a volume at {directory}, writable for the node's user"),
+        ),
         BackupGap::InContainer(directory) => (
             format!("its backup folder {directory} is in the container's own file system"),
             format!("Mount a volume at {directory}, writable for the node's user"),

@@ -16,7 +16,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 41] = [
+const FAULTS: [(Fault, &str, Impact); 42] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -54,6 +54,7 @@ const FAULTS: [(Fault, &str, Impact); 41] = [
     (|it| it.without_mirror_since = Some(why()), "no-mirror", Impact::Unhealthy),
     (|it| it.backup_gap = Some(BackupGap::NoFolder), "not-backed-up", Impact::Unhealthy),
     (|it| it.backup_gap = Some(BackupGap::OnDataFileSystem(why())), "not-backed-up", Impact::Unhealthy),
+    (|it| it.backup_gap = Some(BackupGap::InMemory(why())), "not-backed-up", Impact::Unhealthy),
     (|it| it.backup_gap = Some(BackupGap::InContainer(why())), "not-backed-up", Impact::Unhealthy),
     (|it| it.retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),
     (|it| it.mirror_retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),

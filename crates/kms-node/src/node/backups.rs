@@ -77,6 +77,6 @@ impl Backups {
     }
 
     fn is_folder_lost_with_disk(&self) -> bool {
-        matches!(self.placement.gap(), Some(BackupGap::OnDataFileSystem(_) | BackupGap::InContainer(_)))
+        self.placement.gap().is_some_and(|gap| gap != BackupGap::NoFolder)
     }
 }

@@ -56,6 +56,15 @@ fn is_on_overlay(mounts: &str, path: &Path) -> bool {
     holding(mounts, path).is_some_and(|mount| mount.kind == "overlay")
 }
 
+/// Returns whether a folder is in memory, so that a restart of the machine empties it. Blocks while a mount hangs.
+pub(super) fn is_in_memory(folder: &Path) -> bool {
+    folder.canonicalize().is_ok_and(|folder| is_on_memory_mount(&mounts(), &folder))
+}
+
+fn is_on_memory_mount(mounts: &str, path: &Path) -> bool {
+    holding(mounts, path).is_some_and(|mount| matches!(mount.kind, "tmpfs" | "ramfs" | "devtmpfs"))
+}
+
 /// Returns a warning if the folder's mount may acknowledge a sync before it has stored the data.
 pub(crate) fn warning(folder: &Path) -> Option<String> {
     let cause = cause(&mounts(), &resolved(folder)?)?;
@@ -94,13 +103,8 @@ fn cause(mounts: &str, path: &Path) -> Option<String> {
     if let Some(option) = options.split(',').find(|option| UNSYNCED.contains(option)) {
         return Some(format!("mounted with {option}, which acknowledges writes before they are stored"));
     }
-    match kind {
-        "tmpfs" | "ramfs" => Some(format!("in memory ({kind})")),
-        _ if kind.starts_with("fuse") && !SYNCING_FUSE.contains(&kind) => {
-            Some(format!("on a mount of the type {kind}, which may keep an open file in a write cache"))
-        }
-        _ => None,
-    }
+    let may_cache = kind.starts_with("fuse") && !SYNCING_FUSE.contains(&kind);
+    may_cache.then(|| format!("on a mount of the type {kind}, which may keep an open file in a write cache"))
 }
 
 #[cfg(test)]
@@ -118,15 +122,13 @@ mod tests {
                       7 6 0:7 / /mnt/blob/ceph rw - fuse.ceph-fuse ceph-fuse rw\n\
                       8 1 0:8 / /run rw - tmpfs tmpfs rw\n";
         let of = |path: &str| cause(mounts, Path::new(path)).unwrap_or_default();
-        for (path, word) in [
-            ("/mnt/my cloud/kms", "fuse.rclone"),
-            ("/mnt/smb", "nostrictsync"),
-            ("/mnt/blob/a", "write cache"),
-            ("/run/a", "memory"),
-        ] {
+        for (path, word) in
+            [("/mnt/my cloud/kms", "fuse.rclone"), ("/mnt/smb", "nostrictsync"), ("/mnt/blob/a", "write cache")]
+        {
             assert!(of(path).contains(word), "{path}");
         }
         assert_eq!(["/var/backups", "/mnt/nfs/a", "/mnt/smb2", "/mnt/blob/ceph/a"].map(of), [""; 4]);
+        assert_eq!(["/run/a", "/mnt/nfs/a"].map(|path| is_on_memory_mount(mounts, Path::new(path))), [true, false]);
     }
 
     #[test]
@@ -160,6 +162,6 @@ mod tests {
     fn a_link_into_memory_is_found_on_this_machine() {
         let link = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink("/dev/shm", link.path().join("folder")).unwrap();
-        assert!(warning(&link.path().join("folder")).unwrap().contains("in memory"));
+        assert!(is_in_memory(&link.path().join("folder")));
     }
 }

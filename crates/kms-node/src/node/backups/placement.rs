@@ -1,6 +1,6 @@
 //! Whether a Region has a backup folder that outlasts the loss of its disk.
 
-use super::mount::{is_in_container, share_file_system};
+use super::mount::{is_in_container, is_in_memory, share_file_system};
 use crate::config::NodeConfig;
 use kms_core::verdict::BackupGap;
 use parking_lot::Mutex;
@@ -39,6 +39,9 @@ impl Placement {
         let directory = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned()).display().to_string();
         if share_file_system(&self.data_dir, folder) {
             return Some(BackupGap::OnDataFileSystem(directory));
+        }
+        if is_in_memory(folder) {
+            return Some(BackupGap::InMemory(directory));
         }
         is_in_container(folder).then_some(BackupGap::InContainer(directory))
     }
