@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 32] = [
+const OURS: [(&str, &[&str]); 33] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -95,6 +95,7 @@ const OURS: [(&str, &[&str]); 32] = [
             "kms-policy",
             "kms-proto",
             "kms-service",
+            "kms-setup",
             "kms-store",
             "kms-tls",
             "kms-types",
@@ -122,6 +123,10 @@ const OURS: [(&str, &[&str]); 32] = [
             "kms-tls",
             "kms-types",
         ],
+    ),
+    (
+        "kms-setup",
+        &["kms-client", "kms-core", "kms-crypto", "kms-files", "kms-node", "kms-proto", "kms-tls", "kms-types"],
     ),
     ("kms-failover", &[]),
     (
@@ -163,7 +168,7 @@ const OWNERS: [(&str, &[&str]); 24] = [
     ("clap", &["meridian"]),
     ("prometheus", &["kms-agent", "kms-kubernetes", "kms-node"]),
     ("opentelemetry", &["kms-node"]),
-    ("toml", &["kms-client", "kms-dev", "kms-files", "kms-node", "meridian"]),
+    ("toml", &["kms-client", "kms-dev", "kms-files", "kms-node", "kms-setup", "meridian"]),
     (
         "tonic",
         &[
@@ -173,6 +178,7 @@ const OWNERS: [(&str, &[&str]); 24] = [
             "kms-drill",
             "kms-kubernetes",
             "kms-proto",
+            "kms-setup",
             "kms-tls",
             "kms-node",
             "meridian",
@@ -205,7 +211,7 @@ const OWNERS: [(&str, &[&str]); 24] = [
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),
     ("cryptoki", &["kms-node"]),
-    ("anyhow", &["kms-aws-client", "kms-dev", "kms-drill", "kms-node", "meridian", "meridian-tests"]),
+    ("anyhow", &["kms-aws-client", "kms-dev", "kms-drill", "kms-node", "kms-setup", "meridian", "meridian-tests"]),
 ];
 
 /// Libraries that a crate must not import, not even through a feature: those that log, serialise, wait or read a clock.
@@ -335,10 +341,11 @@ fn the_client_needs_nothing_of_a_node_not_even_through_another_crate() {
 }
 
 #[test]
-fn the_client_and_the_drills_leave_the_terminal_and_the_process_to_their_caller() {
+fn the_client_the_drills_and_the_setup_leave_the_terminal_and_the_process_to_their_caller() {
     // Clippy bans the macros that print, but not these.
     let banned = ["stdin", "stdout", "stderr", "std::process", "std::env"];
-    let folders = ["crates/kms-client/src", "crates/kms-drill/src"].map(|folder| root().join(folder));
+    let folders =
+        ["crates/kms-client/src", "crates/kms-drill/src", "crates/kms-setup/src"].map(|folder| root().join(folder));
     let files: Vec<_> =
         sources().into_iter().filter(|(path, _)| folders.iter().any(|it| path.starts_with(it))).collect();
     assert!(!files.is_empty(), "the client's files were not found");

@@ -1,5 +1,5 @@
 //! A node as its systemd unit runs it: as a user of its own, which owns its files, can write to its data directory alone, and
-//! gets the root key as a credential. `cli/init/systemd.rs` compares the unit with these files.
+//! gets the root key as a credential. `kms-setup/src/systemd.rs` compares the unit with these files.
 
 use meridian_tests::{binary, cli, eventually, http1, ports};
 use rustix::process::{Pid, Signal, geteuid, kill_process};

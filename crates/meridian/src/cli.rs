@@ -22,7 +22,7 @@ mod keys;
 mod kubernetes_plugin;
 mod names;
 mod node;
-mod node_directory;
+mod node_args;
 mod operator;
 mod program;
 mod promote;

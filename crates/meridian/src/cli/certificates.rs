@@ -1,21 +1,20 @@
 //! `meridian certificates`: further certificates of a cluster that `meridian init` made.
 
 pub(super) mod former;
-pub(super) mod names;
 mod replacement;
 mod revocation;
 
 use super::cluster::ClusterArgs;
-use super::node_directory::TAKE_OFFLINE;
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use kms_client::Cluster;
+use kms_setup::certificate_names::{hosts_in, hosts_of};
+use kms_setup::node_directory::TAKE_OFFLINE;
 use kms_tls::PeerIdentity;
 use kms_tls::pki::{self, Authority, Issued, PkiError, principal_uri};
 use kms_types::OperatorName;
-use names::{hosts_in, hosts_of};
 use std::path::{Path, PathBuf};
 
 /// Issue certificates with the key of a cluster's authority, and revoke them.

@@ -1,6 +1,5 @@
 //! `meridian health`: asks a node's operations port, for images without an HTTP client.
 
-use super::node_directory::DEFAULTS;
 use super::time;
 use crate::exit::Failure;
 use crate::output;
@@ -12,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use kms_dev::ports::{default_base, loopback};
 use kms_dev::runtime_file;
 use kms_node::config::{Variables, Written};
+use kms_setup::node_directory::DEFAULTS;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;

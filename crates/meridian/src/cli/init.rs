@@ -1,32 +1,16 @@
 //! `meridian init`: everything that the nodes of a real cluster need, one directory per Region to copy to its machine.
 
-mod administrator;
-pub(super) mod backups;
-mod members;
-mod mirror;
-mod retention;
-pub(super) mod standby;
+mod options;
 
-use super::node_directory::{NodeDirectories, NodeSettings, systemd};
 use crate::exit::Failure;
 use crate::output;
-use administrator::Administrator;
-use anyhow::{Context as _, ensure};
-use backups::{BackupArgs, Backups};
 use clap::Args;
-use kms_client::cluster::{ClusterEndpoint, ClusterFile};
 use kms_core::control::RegionRole;
 use kms_dev::partition_for;
-use kms_files::files;
-use kms_node::config::{AcceptedRisks, Peer};
-use kms_tls::pki::{self, Authority};
+use kms_setup::init::{self, AWS_CONFIG, Member, NewCluster, Written};
 use kms_types::{AccountId, ClusterId, RegionName};
-use members::{Member, MemberArgs, Site};
-use retention::RetentionArgs;
-use std::path::{Path, PathBuf};
-
-/// File of the configuration for AWS's tools.
-const AWS_CONFIG: &str = "aws.config";
+use options::{BackupArgs, MemberArgs, RetentionArgs, SettingsArgs};
+use std::path::PathBuf;
 
 /// Make certificates, root keys and configuration for a cluster on real machines or in containers.
 #[derive(Debug, Args)]
@@ -67,7 +51,7 @@ pub(crate) struct InitArgs {
     #[command(flatten)]
     members: MemberArgs,
     #[command(flatten)]
-    settings: NodeSettings,
+    settings: SettingsArgs,
     #[command(flatten)]
     backups: BackupArgs,
     #[command(flatten)]
@@ -75,105 +59,36 @@ pub(crate) struct InitArgs {
 }
 
 pub(crate) fn run(args: InitArgs) -> anyhow::Result<()> {
-    let written = write(&args)?;
-    report(&args, &written)
+    let cluster = args.cluster()?;
+    let written = init::write(&cluster)?;
+    report(&cluster, &written)
 }
 
-/// What `init` has written.
-#[derive(Debug)]
-pub(super) struct Written {
-    pub(super) members: Vec<Member>,
-    backups: Option<Backups>,
-}
+impl InitArgs {
+    /// Returns the cluster that the arguments describe.
+    pub(super) fn cluster(&self) -> anyhow::Result<NewCluster> {
+        let settings = self.settings.settings();
+        let members = self.members.members(&settings)?;
+        let regions: Vec<RegionName> = members.iter().map(|member| member.node.region.clone()).collect();
 
-impl Written {
-    /// Returns what to do on a Region's machine, in the copied directory.
-    pub(super) fn installation(&self, settings: &NodeSettings) -> String {
-        match &self.backups {
-            Some(backups) if settings.systemd => backups.added_to(&settings.installation()),
-            Some(_) | None => settings.installation(),
-        }
-    }
-}
-
-/// Writes all files of the cluster.
-pub(super) fn write(args: &InitArgs) -> anyhow::Result<Written> {
-    let members = args.members.members(&args.settings)?;
-    let regions: Vec<RegionName> = members.iter().map(|member| member.node.region.clone()).collect();
-    let partition = partition_for(&regions)?;
-    let account = AccountId::parse(&args.account).map_err(|_invalid| Failure::usage("--account must be 12 digits"))?;
-    let cluster_id = ClusterId::parse(&args.cluster_id)
-        .map_err(|_invalid| Failure::usage("--cluster-id must be 1 to 64 characters of a-z, 0-9 and -"))?;
-    let backups = args.backups.plan(&args.settings)?;
-    let audit_retention = args.retention.template(&args.settings)?;
-    let moving =
-        members.iter().filter(|_| args.settings.standby).map(|it| Ok((&it.node.region, standby::address(&it.host)?)));
-    let moving = moving.collect::<Result<Vec<_>, Failure>>()?;
-    files::create_private_directory(&args.out).with_context(|| format!("cannot create {}", args.out.display()))?;
-    ensure!(std::fs::read_dir(&args.out)?.next().is_none(), "{} is not empty", args.out.display());
-
-    let ca_directory = args.out.join("ca");
-    files::create_private_directory(&ca_directory)?;
-    let authority = Authority::create(&cluster_id, &ca_directory)?;
-    let backups = backups.map(|plan| plan.with_keys(&args.out)).transpose()?;
-    let accepted_risks = match Site::of(&members) {
-        Site::OneMachine => AcceptedRisks::ALL,
-        Site::Machines => AcceptedRisks { no_backup: backups.is_none(), no_mirror: false },
-    };
-
-    let administrator = Administrator::generate()?;
-    let principals = administrator.principals(partition, account);
-    let peers: Vec<Peer> = members.iter().map(|member| member.node.clone()).collect();
-    for Member { node, names, settings, api_url, .. } in &members {
-        // A witness ignores its backup folder, but the same commands install every member.
-        let backups = backups.as_ref();
-        let directories = NodeDirectories {
+        Ok(NewCluster {
+            out: self.out.clone(),
+            partition: partition_for(&regions)?,
+            account: AccountId::parse(&self.account)
+                .map_err(|_invalid| Failure::usage("--account must be 12 digits"))?,
+            cluster_id: ClusterId::parse(&self.cluster_id)
+                .map_err(|_invalid| Failure::usage("--cluster-id must be 1 to 64 characters of a-z, 0-9 and -"))?,
+            members,
             settings,
-            cluster_id: &cluster_id,
-            partition,
-            authority: &authority,
-            principals: &principals,
-            api_url: api_url.as_deref(),
-            peers: &peers,
-            backups: backups.map(|backups| &backups.section),
-            audit_retention: audit_retention.as_ref(),
-            accepted_risks,
-        };
-        let directory = args.out.join(node.region.as_str());
-        directories.write(&directory, node, names, node.node_id == 1)?;
-        backups.map_or(Ok(()), |backups| backups.write(&directory))?;
-        args.retention.write(&directory, &args.settings)?;
+            backups: self.backups.options(),
+            retention: self.retention.retention(),
+        })
     }
-    moving.into_iter().try_for_each(|(region, address)| standby::write(&args.out.join(region.as_str()), address))?;
-    authority.issue_operator()?.write(&args.out, "operator")?;
-    write_cluster_file(args, &members)?;
-    mirror::write(&args.out, &args.settings)?;
-    let aws_config = administrator.aws_config(&members, &ca_directory.canonicalize()?.join(pki::CA_CERTIFICATE));
-    files::create_private(&args.out.join(AWS_CONFIG), aws_config.as_bytes())?;
-    for (name, unit) in systemd::BACKUP_UNITS.iter().filter(|_| args.settings.systemd) {
-        files::replace(&args.out.join(name), unit.as_bytes(), 0o644)?;
-    }
-    Ok(Written { members, backups })
 }
 
-fn write_cluster_file(args: &InitArgs, members: &[Member]) -> anyhow::Result<()> {
-    let endpoint =
-        |member: &Member| ClusterEndpoint { region: member.node.region.to_string(), grpc: member.node.address.clone() };
-    let file = ClusterFile {
-        cluster_id: args.cluster_id.clone(),
-        ca: Path::new("ca").join(pki::CA_CERTIFICATE),
-        cert: "operator.pem".into(),
-        key: "operator-key.pem".into(),
-        audit_mirror: Some(mirror::records(&args.settings)),
-        endpoints: members.iter().map(endpoint).collect(),
-    };
-    files::replace(&args.out.join("cluster.toml"), toml::to_string(&file)?.as_bytes(), 0o600)?;
-    Ok(())
-}
-
-fn report(args: &InitArgs, written: &Written) -> anyhow::Result<()> {
-    let Written { members, backups } = written;
-    let out = args.out.display();
+fn report(cluster: &NewCluster, written: &Written) -> anyhow::Result<()> {
+    let members = &cluster.members;
+    let out = cluster.out.display();
     let rows = members.iter().map(|Member { node, endpoint, .. }| {
         let (role, endpoint) = match node.role {
             RegionRole::Full => ("Region", endpoint.as_str()),
@@ -185,26 +100,46 @@ fn report(args: &InitArgs, written: &Written) -> anyhow::Result<()> {
     let fit = output::Fit { optional: &["ROLE", "PEER ADDRESS"], least: &[("COPY TO ITS MACHINE", 24)] };
     output::line(fit.table(&["REGION", "ROLE", "PEER ADDRESS", "COPY TO ITS MACHINE", "ENDPOINT"], rows));
 
-    // The mount comes before the installation, which creates the folder and starts the node.
-    let site = Site::of(members);
-    match backups {
-        Some(backups) => output::line(format_args!("\n{}", backups.advice(&args.settings, site))),
-        None => output::line(format_args!("\n{}", backups::DECLINED)),
-    }
-    output::line(written.installation(&args.settings));
-    output::line(mirror::advice(&args.out, &args.settings, site));
-    output::line(args.retention.advice(&args.settings));
+    output::line(format_args!("\n{}", written.instructions.join("\n")));
     output::line(format_args!(
         "From here         meridian status --cluster {out}/cluster.toml\n\
          AWS tools         export AWS_CONFIG_FILE='{}'\n\
          Credentials       {out}/REGION/principals.toml",
-        std::path::absolute(args.out.join(AWS_CONFIG))?.display().to_string().replace('\'', r"'\''"),
+        std::path::absolute(cluster.out.join(AWS_CONFIG))?.display().to_string().replace('\'', r"'\''"),
     ));
     output::line(format_args!("Take offline      {out}/ca/ca-key.pem, and each root.key and node-key.pem"));
-    if let Some(identity) = backups.as_ref().and_then(|backups| backups.identity.as_ref()) {
+    if let Some(identity) = &written.backup_identity {
         output::line(format_args!("                  {}, which opens every backup", identity.display()));
     }
 
-    members::warnings(members).iter().for_each(|warning| output::note(format_args!("meridian: warning: {warning}")));
+    init::warnings(members).iter().for_each(|warning| output::note(format_args!("meridian: warning: {warning}")));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::exit::Exit;
+    use kms_setup::systemd::{BACKUP_UNITS, UNIT};
+
+    #[test]
+    fn the_unit_does_not_repeat_a_start_that_cannot_succeed() {
+        let setting = UNIT.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus=")).unwrap();
+        let codes: Vec<i32> = setting.split(' ').map(|code| code.parse().unwrap()).collect();
+        // systemd.exec(5): the program cannot be run, and a credential is missing.
+        assert!([Exit::Configuration as i32, 203, 243].iter().all(|code| codes.contains(code)), "{codes:?}");
+    }
+
+    #[test]
+    fn the_backup_unit_runs_a_valid_command_with_the_files_of_the_manual() {
+        let [(_, service), (_, timer)] = BACKUP_UNITS;
+        let command = service.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).unwrap();
+        let command = command.replace("%i", "us-east-1");
+        assert!(crate::cli::tests::is_accepted(&command), "{command}");
+        let manual = include_str!("../../../../docs/backups.md");
+        for word in command.split(' ').filter(|word| word.starts_with('/')) {
+            let (directory, name) = word.rsplit_once('/').unwrap();
+            assert!(manual.contains(directory) && manual.contains(name), "{word}");
+        }
+        assert!(timer.contains("OnCalendar=daily"));
+    }
 }

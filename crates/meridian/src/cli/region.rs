@@ -2,19 +2,14 @@
 
 mod accept_files;
 mod add;
-mod directory;
 mod extend_lease;
 mod held_dates;
-mod inherited;
 mod list;
-mod names;
-mod node_file;
 mod placement;
 mod remove;
 mod replace;
 mod restored;
 mod sealing_key;
-mod secrets;
 mod set_aside;
 mod stop_waiting;
 

@@ -20,10 +20,10 @@ fn parse(line: &str) -> Result<Arguments, clap::Error> {
     super::parse(line.split_whitespace())
 }
 
-/// Parses the arguments of a `meridian init`.
-pub(super) fn init_args(line: &str) -> init::InitArgs {
+/// Writes the files of a `meridian init`.
+pub(super) fn init(line: &str) -> anyhow::Result<()> {
     let Command::Init(args) = parse(line).unwrap().command else { panic!("not init: {line}") };
-    args
+    kms_setup::init::write(&args.cluster()?).map(drop)
 }
 
 /// Returns whether a command line is valid.
@@ -251,7 +251,7 @@ fn init_removes_old_audit_records_only_if_the_operator_chooses_it() {
     for (index, (options, keys)) in choices.into_iter().enumerate() {
         let out = directory.path().join(index.to_string());
         let start = "meridian init --cluster-id prod --account 111122223333 --region us-east-1=10.0.0.1";
-        init::write(&init_args(format!("{start} --out {} {options}", out.display()).trim_end())).unwrap();
+        init(&format!("{start} --out {} {options}", out.display())).unwrap();
 
         let text = std::fs::read_to_string(out.join("us-east-1/node.toml")).unwrap();
         let written: toml::Table = text.parse().unwrap();
@@ -270,8 +270,7 @@ fn init_writes_what_each_node_needs_and_nothing_more() {
          --region eu-west-1=kms.example.net --witness eu-north-1=::1",
         out.display(),
     );
-    let args = init_args(&line);
-    assert_eq!(init::write(&args).unwrap().members.len(), 3);
+    init(&line).unwrap();
     for (region, node_id) in [("us-east-1", 1), ("eu-west-1", 2), ("eu-north-1", 3)] {
         let config = NodeConfig::load(&out.join(region).join("node.toml")).unwrap();
         assert_eq!((config.region.as_str(), config.node_id, config.bootstrap), (region, node_id, node_id == 1));
@@ -287,5 +286,5 @@ fn init_writes_what_each_node_needs_and_nothing_more() {
     let file: ClusterFile = toml::from_str(&text).unwrap();
     assert_eq!(file.endpoints.len(), 3);
 
-    assert!(init::write(&args).unwrap_err().to_string().contains("is not empty"));
+    assert!(init(&line).unwrap_err().to_string().contains("is not empty"));
 }

@@ -1,20 +1,12 @@
 //! `meridian backup keygen`.
 
 use crate::output;
-use anyhow::Context as _;
-use kms_crypto::{BackupIdentity, BackupRecipient};
-use kms_files::files;
-use kms_node::node::system::SystemEntropy;
+use kms_setup::backup_keys::{self, IDENTITY, RECIPIENT};
 use std::path::Path;
-
-/// File of the private key.
-pub(in crate::cli) const IDENTITY: &str = "identity.key";
-/// File of the public key.
-pub(in crate::cli) const RECIPIENT: &str = "recipient.pub";
 
 /// Creates a key pair, and prints where it is.
 pub(super) fn run(directory: &Path) -> anyhow::Result<()> {
-    let recipient = write(directory)?;
+    let recipient = backup_keys::write(directory)?;
     output::line(format_args!(
         "Private key  {}  opens every backup: keep it offline, and more than one copy\n\
          Public key   {}  for the machines that make backups\n\
@@ -24,19 +16,4 @@ pub(super) fn run(directory: &Path) -> anyhow::Result<()> {
         hex::encode(recipient.fingerprint())
     ));
     Ok(())
-}
-
-/// Writes the files of a new key pair, and returns the public key. Never overwrites a private key.
-pub(in crate::cli) fn write(directory: &Path) -> anyhow::Result<BackupRecipient> {
-    files::create_private_directory(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    let identity = BackupIdentity::generate(&SystemEntropy)?;
-    let recipient = identity.recipient();
-
-    let private = directory.join(IDENTITY);
-    files::create_private(&private, identity.expose_for_file().as_bytes())
-        .with_context(|| format!("cannot write {}", private.display()))?;
-    let public = directory.join(RECIPIENT);
-    files::replace(&public, format!("{}\n", recipient.to_text()).as_bytes(), 0o644)
-        .with_context(|| format!("cannot write {}", public.display()))?;
-    Ok(recipient)
 }

@@ -4,10 +4,9 @@ use crate::output;
 use anyhow::Context as _;
 use kms_client::members::{Revocation, revoke_former, unrevoked};
 use kms_client::{Client, ClientError};
-use kms_tls::{PeerIdentity, Presented};
-use kms_types::{CertificateId, ClusterId, RegionName};
+use kms_setup::new_node::Directory;
+use kms_types::{CertificateId, RegionName};
 use std::collections::BTreeSet;
-use std::path::Path;
 
 /// The certificates of a Region's former nodes: those on record in the cluster, and those in the operator's directories. A
 /// node that never ran has none on record.
@@ -24,18 +23,9 @@ impl FormerCertificates {
         Self { region: region.cloned(), in_directories: BTreeSet::new() }
     }
 
-    /// Also selects the Region's `node.pem` in these directories. It ignores the certificate of any other holder.
-    pub(in crate::cli) fn with_directories<'a>(
-        region: &RegionName,
-        cluster_id: &ClusterId,
-        directories: impl IntoIterator<Item = &'a Path>,
-    ) -> Self {
-        let serial = |directory: &Path| {
-            let chain = kms_tls::certificates(&directory.join("node.pem")).ok()?;
-            let Presented { identity, id } = Presented::from_chain(Some(&chain), cluster_id).ok()?;
-            (identity == PeerIdentity::Region(region.clone())).then_some(id)
-        };
-        Self { region: Some(region.clone()), in_directories: directories.into_iter().filter_map(serial).collect() }
+    /// Also selects those that were found for the directory of a new node.
+    pub(in crate::cli) fn before(directory: &Directory) -> Self {
+        Self { region: Some(directory.region().clone()), in_directories: directory.former_certificates().clone() }
     }
 
     /// Revokes them, or prints when and how the operator can. Returns whether any is known.

@@ -9,7 +9,7 @@ mod survey;
 mod tests;
 
 use crate::cli::confirm::confirm;
-use crate::cli::node_directory::region_name;
+use crate::cli::node_args::region_name;
 use crate::cli::time;
 use crate::exit::Failure;
 use crate::output;

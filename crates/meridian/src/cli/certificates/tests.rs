@@ -25,7 +25,7 @@ impl Written {
             "meridian init --out {} --cluster-id prod --account 111122223333 --region us-east-1=10.0.0.1 --region eu-west-1=b.c",
             written.0.path().display()
         );
-        crate::cli::init::write(&crate::cli::tests::init_args(&line)).unwrap();
+        crate::cli::tests::init(&line).unwrap();
         written
     }
 

@@ -1,6 +1,7 @@
 //! `meridian region add`: a new Region, or a witness.
 
 use super::placement::{Place, PlacementArgs, Repeat, Site, place};
+use crate::cli::certificates::former::FormerCertificates;
 use crate::cli::cluster::ClusterArgs;
 use crate::output::{self, Format};
 use clap::Args;
@@ -92,7 +93,7 @@ async fn carry_out(
     if let Some(directory) = directory {
         // The certificate of an earlier node with this Region's name would be a member's again.
         if members.members.iter().any(|member| member.region == region.as_str()) {
-            directory.former_certificates().try_to_revoke(client).await;
+            FormerCertificates::before(&directory).try_to_revoke(client).await;
         }
         directory.write()?;
     }

@@ -1,12 +1,9 @@
 //! The node that is to serve a Region: a directory to copy to its machine, or a process of a development cluster.
 
-use super::directory::{Directory, authority, base_of, peer};
-use super::names;
-use super::node_file::{NodeFile, NodeOptions};
-use crate::cli::certificates::names::{hosts_in, hosts_of};
+use crate::cli::certificates::former::FormerCertificates;
 use crate::cli::cluster::{ClusterArgs, none_running};
-use crate::cli::node_directory::api_names::ApiNameArgs;
-use crate::cli::node_directory::{DEFAULTS, NodeSettings, ROOT_KEY, host_name, region_name};
+use crate::cli::node_args::{ApiNameArgs, host_name, region_name};
+use crate::cli::time;
 use crate::exit::Failure;
 use crate::output;
 use clap::Args;
@@ -18,6 +15,8 @@ use kms_core::orders::{Asked, host_and_port};
 use kms_dev::chaos_socket::{self, ChaosReply, ChaosRequest, RegionStatus};
 use kms_dev::runtime_file;
 use kms_node::config::Peer;
+use kms_setup::new_node::{Directory, NodeOptions, Request, peer};
+use kms_setup::node_directory::{DEFAULTS, NodeSettings};
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
 
@@ -28,12 +27,39 @@ pub(super) struct PlacementArgs {
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    options: NodeOptions,
+    options: NodeArgs,
     #[command(flatten)]
     api_names: ApiNameArgs,
     /// End before the node has joined. Repeat the command to wait for it.
     #[arg(long)]
     pub(super) no_wait: bool,
+}
+
+/// Options for a node on a real machine. Each takes precedence over the Region's former `node.toml`.
+#[derive(Debug, Args)]
+struct NodeArgs {
+    /// Port of the AWS KMS API (HTTPS) [default: as before, or 8710].
+    #[arg(long, value_name = "PORT")]
+    api_port: Option<u16>,
+    /// Port of the gRPC services [default: as before, or 8720].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    grpc_port: Option<u16>,
+    /// Port of metrics and health [default: as before, or 8730].
+    #[arg(long, value_name = "PORT")]
+    ops_port: Option<u16>,
+    /// One-way latency between Regions, such as 50ms; election timeouts are multiples of it. A bare number means
+    /// milliseconds [default: the cluster's timeouts].
+    #[arg(long, value_name = "DURATION", value_parser = time::whole(time::MILLISECONDS, 0..=1_000_u64))]
+    latency: Option<u64>,
+    /// Write for a machine with systemd: a unit beside node.toml, data in /var/lib/meridian, the root key as a credential.
+    #[arg(long)]
+    systemd: bool,
+    /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
+    #[arg(long, conflicts_with = "systemd")]
+    containers: bool,
+    /// Write for a Region that Pacemaker moves between machines (docs/standby.md). The host must be its IP address.
+    #[arg(long, requires = "systemd")]
+    standby: bool,
 }
 
 /// What a repeated command may do to the directory of its node.
@@ -170,7 +196,7 @@ impl PlacementArgs {
     /// # Errors
     /// A usage error.
     pub(super) fn check_names(&self, region: &RegionName) -> Result<(), Failure> {
-        match self.api_names.regions().find(|named| *named != region) {
+        match self.api_names.names().regions().find(|named| *named != region) {
             Some(other) => Err(Failure::usage(format!("--api-name names {other}, but the command is for {region}"))),
             None => Ok(()),
         }
@@ -208,14 +234,7 @@ impl PlacementArgs {
         members: &MemberList,
         node: Peer,
     ) -> anyhow::Result<Directory> {
-        Directory::prepare(
-            (file, self.path(file, &node.region)),
-            client,
-            members,
-            node,
-            (self.options, &self.api_names),
-        )
-        .await
+        Directory::prepare(self.request(file, &node.region), client, members, node).await
     }
 
     /// Completes what an earlier run of the command has left undone for `member`, and applies other options.
@@ -234,41 +253,29 @@ impl PlacementArgs {
             // A crash may have prevented the start.
             return site.start(region, member.node_id, member.region_role()).await.map(drop);
         };
-        let path = self.path(file, region);
-        let found = NodeFile::read(&path)?;
-        let is_asked_for = host.is_some() || self.has_options() || found.is_some();
-        let is_complete = |found: &NodeFile| {
-            let has_root_key = !found.names_root_key_file() || path.join(ROOT_KEY).exists();
-            let has_secrets = has_root_key && path.join("node-key.pem").exists();
-            found.is_for(member.node_id) && (has_secrets || !needs_directory)
-        };
-        if let Some(before) = found.filter(is_complete) {
-            let mut after = before.clone();
-            // The members have the node's gRPC port already, and a proxy may forward it to another one.
-            after.apply(self.options.without_grpc_port());
-            names::set_url(&mut after, &self.api_names, region, members, base_of(file));
-            if self.add_names(file, client, region, &member.address)? || after != before {
-                after.write(None)?;
-                output::note(format_args!("{} has changed. Copy it again, and restart the node.", path.display()));
-            }
-        } else if needs_directory || is_asked_for && !member.reachable && !member.voter {
+        let request = self.request(file, region);
+        let is_asked_for = host.is_some() || self.has_options() || request.has_node_file();
+        let is_complete = request.update(client.cluster_id(), members, member, needs_directory)?;
+        if !is_complete && (needs_directory || is_asked_for && !member.reachable && !member.voter) {
             let directory = self.directory(file, client, members, peer(member, client)?).await?;
             directory.check_root_key(new_root_key || !member.registered)?;
             // The directory of a node that has voted may have its own certificate.
             if !member.voter {
-                directory.former_certificates().try_to_revoke(client).await;
+                FormerCertificates::before(&directory).try_to_revoke(client).await;
             }
             directory.write()?;
             if directory.has_new_root_key() && member.registered {
                 explain_new_root_key(region);
             }
             return Ok(());
-        } else if self.has_options() {
+        }
+
+        if !is_complete && self.has_options() {
             output::note(format_args!(
                 "The options have no effect: node {} has started, and {} is not its directory. Change node.toml on its \
                  machine.",
                 member.node_id,
-                path.display()
+                request.path.display()
             ));
         }
         if Cluster::from_file(file)?.endpoints.iter().all(|(known, _)| known != region) {
@@ -277,28 +284,26 @@ impl PlacementArgs {
         Ok(())
     }
 
-    /// Gives a complete directory a new certificate if its own lacks a name of `--api-name`. Returns whether it did.
-    fn add_names(&self, file: &Path, client: &Client, region: &RegionName, address: &str) -> anyhow::Result<bool> {
-        let path = self.path(file, region);
-        let present = hosts_in(&path.join("node.pem"));
-        let given = self.api_names.of(region);
-        if given.iter().all(|name| present.contains(name)) {
-            return Ok(false);
-        }
-
-        let names = [hosts_of(&path, address)?, given].concat();
-        authority(client.cluster_id(), base_of(file))?.issue_region(region, &names)?.replace(&path, "node")?;
-        Ok(true)
-    }
-
     fn has_options(&self) -> bool {
         self.out.is_some()
-            || !self.api_names.api_names.is_empty()
-            || self.options.without_grpc_port() != NodeOptions::default()
+            || !self.api_names.names().0.is_empty()
+            || self.node_options().without_grpc_port() != NodeOptions::default()
     }
 
-    fn path(&self, file: &Path, region: &RegionName) -> PathBuf {
-        self.out.as_deref().unwrap_or(base_of(file)).join(region.as_str())
+    const fn node_options(&self) -> NodeOptions {
+        let NodeArgs { api_port, grpc_port, ops_port, latency, systemd, containers, standby } = self.options;
+        NodeOptions { api_port, grpc_port, ops_port, latency, systemd, containers, standby }
+    }
+
+    fn request<'a>(&self, cluster_file: &'a Path, region: &RegionName) -> Request<'a> {
+        let parent = self.out.as_deref().or(cluster_file.parent()).unwrap_or(Path::new("."));
+        Request {
+            cluster_file,
+            path: parent.join(region.as_str()),
+            options: self.node_options(),
+            api_names: self.api_names.names(),
+            note: output::note,
+        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! `meridian region replace`: a new node with an empty disk for a Region.
 
-use super::directory::{Directory, peer};
 use super::placement::{Place, PlacementArgs, Repeat, Site, explain_new_root_key, place};
 use crate::cli::certificates::former::{FormerCertificates, warn_of_unknown};
 use crate::cli::cluster::ClusterArgs;
@@ -13,6 +12,7 @@ use kms_client::members::{self, MemberList};
 use kms_client::replace::{self, Asked, NewNode, Plan, Replacement};
 use kms_client::text::time;
 use kms_node::config::Peer;
+use kms_setup::new_node::{Directory, peer};
 
 /// Give a Region a new node with an empty disk and a new certificate.
 ///
@@ -80,7 +80,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
         }
         root_key?;
         if let Some(directory) = &directory {
-            former_certificates.clone_from(directory.former_certificates());
+            former_certificates = FormerCertificates::before(directory);
         }
         output::note(text(&plan));
         confirm(&plan.question(), args.yes)?;
@@ -122,7 +122,7 @@ fn check_root_key(directory: &Directory, has_run: bool, args: &ReplaceArgs) -> R
             args.place.0
         )));
     }
-    directory.check_root_key(args.new_root_key || !has_run)
+    Ok(directory.check_root_key(args.new_root_key || !has_run)?)
 }
 
 /// Returns the new node, and on real machines its directory, which is not written yet.
@@ -159,7 +159,7 @@ async fn carry_out(client: &Client, plan: &Plan, directory: Option<&Directory>) 
     directory.map_or(Ok(()), Directory::create)?;
     replace::apply(client, plan).await?;
     if let Some(directory) = directory {
-        if !directory.former_certificates().try_to_revoke(client).await {
+        if !FormerCertificates::before(directory).try_to_revoke(client).await {
             warn_of_unknown(&plan.node.region);
         }
         directory.write()?;

@@ -5,13 +5,13 @@
 
 use super::Step;
 use super::survey::{Member, Survey};
-use crate::cli::certificates::names::{hosts_of, names_in};
 use crate::cli::certificates::renew_operator;
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use kms_client::Cluster;
 use kms_files::{files, text_file};
+use kms_setup::certificate_names::{hosts_of, names_in};
 use kms_tls::pem_file::{self, Certificates};
 use kms_tls::pki::{Authority, CA_CERTIFICATE, CA_KEY, Issued, PkiError, chain};
 use kms_tls::{Credentials, PeerIdentity, Presented, TlsFiles};

@@ -17,7 +17,7 @@ impl Written {
         let place = tempfile::tempdir().unwrap();
         let out = place.path().display();
         let line = format!("meridian init --out {out} --cluster-id prod --account 111122223333 --region {REGION}=a.b");
-        crate::cli::init::write(&crate::cli::tests::init_args(&line)).unwrap();
+        crate::cli::tests::init(&line).unwrap();
         crate::cli::certificates::principal(place.path(), "api-key").unwrap();
         let directory = Directory::open(place.path()).unwrap();
         Self(place, directory)

@@ -3,17 +3,19 @@
 //! It is put together before the cluster changes, so that a missing file stops the command in time. It is written
 //! afterwards, so that a refused change leaves the files of the former node as they are.
 
-use super::node_file::{NodeFile, NodeOptions};
-use super::secrets::{self, RootKey};
-use super::{inherited, names};
-use crate::cli::backup::keygen::RECIPIENT;
-use crate::cli::certificates::former::FormerCertificates;
-use crate::cli::init::backups::LOCAL_FOLDER;
-use crate::cli::init::standby;
-use crate::cli::node_directory::api_names::ApiNameArgs;
-use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY, TAKE_OFFLINE};
-use crate::exit::Failure;
-use crate::output;
+mod existing;
+mod inherited;
+mod names;
+mod node_file;
+mod secrets;
+
+pub use node_file::NodeOptions;
+
+use crate::api_names::ApiNames;
+use crate::backup_keys::RECIPIENT;
+use crate::init::backups::LOCAL_FOLDER;
+use crate::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY, TAKE_OFFLINE};
+use crate::{Note, configuration_error, standby};
 use anyhow::Context as _;
 use kms_client::Client;
 use kms_client::cluster::{Cluster, set_endpoint};
@@ -23,12 +25,31 @@ use kms_core::orders::host_and_port;
 use kms_files::files;
 use kms_node::config::{self, AcceptedRisks, Peer};
 use kms_tls::pki::{Authority, CA_CERTIFICATE};
-use kms_types::{ClusterId, Partition, RegionName};
+use kms_tls::{PeerIdentity, Presented};
+use kms_types::{CertificateId, ClusterId, Partition, RegionName};
+use node_file::NodeFile;
+use secrets::RootKey;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
+/// Where the operator wants the directory of a node, and with which options.
+#[derive(Debug)]
+pub struct Request<'a> {
+    /// The cluster file. The CA and the directories of earlier nodes are beside it.
+    pub cluster_file: &'a Path,
+    /// The node's directory.
+    pub path: PathBuf,
+    /// The settings that the operator has chosen.
+    pub options: NodeOptions,
+    /// Further names for the node's certificate.
+    pub api_names: ApiNames,
+    /// Receives warnings and instructions.
+    pub note: Note,
+}
+
 /// A directory that is not written yet.
-pub(super) struct Directory {
+pub struct Directory {
     path: PathBuf,
     cluster_file: PathBuf,
     cluster_id: ClusterId,
@@ -39,7 +60,7 @@ pub(super) struct Directory {
     host: String,
     /// The names in its certificate.
     names: Vec<String>,
-    former_certificates: FormerCertificates,
+    former_certificates: BTreeSet<CertificateId>,
     peers: Vec<Peer>,
     node_file: NodeFile,
     /// The file of the node's root key, if the operator's machine has it.
@@ -47,10 +68,18 @@ pub(super) struct Directory {
     compared_root_key: RootKey,
     /// Whether the operator has left the secrets on this machine, so that a missing root key is not in offline storage.
     are_secrets_online: bool,
+    note: Note,
+}
+
+/// Leaves out the principals, which have secrets.
+impl std::fmt::Debug for Directory {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Directory").field("path", &self.path).finish_non_exhaustive()
+    }
 }
 
 /// Returns the directory of the cluster file.
-pub(super) fn base_of(cluster_file: &Path) -> &Path {
+fn base_of(cluster_file: &Path) -> &Path {
     cluster_file.parent().unwrap_or(Path::new("."))
 }
 
@@ -58,18 +87,23 @@ pub(super) fn base_of(cluster_file: &Path) -> &Path {
 ///
 /// # Errors
 /// Fails when its key is not there.
-pub(super) fn authority(cluster_id: &ClusterId, base: &Path) -> anyhow::Result<Authority> {
+fn authority(cluster_id: &ClusterId, base: &Path) -> anyhow::Result<Authority> {
     Authority::open(cluster_id, &base.join("ca"))
         .context("the node needs a certificate; is the authority's key still in offline storage?")
 }
 
 /// Opens the authority without the certificates that no Region trusts. A copy from during a replacement still has the retired
 /// one, whose key may be stolen.
-async fn trusted_authority(client: &Client, members: &MemberList, base: &Path) -> anyhow::Result<Authority> {
+async fn trusted_authority(
+    client: &Client,
+    members: &MemberList,
+    base: &Path,
+    note: Note,
+) -> anyhow::Result<Authority> {
     let mut authority = authority(client.cluster_id(), base)?;
     let trusted = kms_client::members::authorities(client, members).await?;
     if authority.keep_only(&trusted)? > 0 {
-        output::note(format_args!(
+        note(format!(
             "meridian: warning: {} has an authority that no Region trusts. The new node does not get it. Unless a replacement \
              has just begun, remove it from that file.",
             base.join("ca").join(CA_CERTIFICATE).display()
@@ -78,18 +112,25 @@ async fn trusted_authority(client: &Client, members: &MemberList, base: &Path) -
     Ok(authority)
 }
 
+/// Returns the ID of the certificate in a directory, if that is for this Region.
+fn certificate_in(directory: &Path, region: &RegionName, cluster_id: &ClusterId) -> Option<CertificateId> {
+    let chain = kms_tls::certificates(&directory.join("node.pem")).ok()?;
+    let Presented { identity, id } = Presented::from_chain(Some(&chain), cluster_id).ok()?;
+    (identity == PeerIdentity::Region(region.clone())).then_some(id)
+}
+
 impl Directory {
-    /// Puts together the directory `path` for a node.
+    /// Puts together the directory for a node.
     ///
     /// # Errors
     /// Fails when a file or the cluster's settings cannot be read, or only withdrawn secrets or a retired authority are here.
-    pub(super) async fn prepare(
-        (cluster_file, path): (&Path, PathBuf),
+    pub async fn prepare(
+        request: Request<'_>,
         client: &Client,
         members: &MemberList,
         node: Peer,
-        (options, api_names): (NodeOptions, &ApiNameArgs),
     ) -> anyhow::Result<Self> {
+        let Request { cluster_file, path, mut options, api_names, note } = request;
         let (base, cluster) = (base_of(cluster_file), Cluster::from_file(cluster_file)?);
         let (host, port) =
             host_and_port(&node.address).context("the address of the Region is not known; name its host")?;
@@ -105,15 +146,17 @@ impl Directory {
             && of_others.clone().any(|place| place.join(ROOT_KEY).exists());
         let of_former = places.iter().map(PathBuf::as_path).filter(is_former);
         let mut directory = Self {
-            former_certificates: FormerCertificates::with_directories(&node.region, &cluster.cluster_id, of_former),
+            former_certificates: of_former
+                .filter_map(|place| certificate_in(place, &node.region, &cluster.cluster_id))
+                .collect(),
             names: vec![host.to_owned()],
             cluster_file: cluster_file.to_owned(),
             partition: Partition::parse(&members.partition).unwrap_or_default(),
-            authority: trusted_authority(client, members, base).await?,
+            authority: trusted_authority(client, members, base, note).await?,
             principals: match node.role {
                 RegionRole::Witness => Zeroizing::new(config::NO_PRINCIPALS.to_owned()),
                 RegionRole::Full => {
-                    secrets::principals(&places.iter().cloned().chain(of_others).collect::<Vec<_>>(), &known)?
+                    secrets::principals(&places.iter().cloned().chain(of_others).collect::<Vec<_>>(), &known, note)?
                 }
             },
             cluster_id: cluster.cluster_id,
@@ -123,6 +166,7 @@ impl Directory {
             root_key: places.iter().map(|place| place.join(ROOT_KEY)).find(|file| file.exists()),
             compared_root_key: RootKey::Same,
             are_secrets_online,
+            note,
             path,
             node,
         };
@@ -133,26 +177,25 @@ impl Directory {
         if let Some(former) = &former {
             file.continue_from(former, &directory.host);
         }
-        let inherited = inherited::ask(client, members, &directory.node.region, base).await?;
+        let inherited = inherited::ask(client, members, &directory.node.region, base, note).await?;
         let (local, are_own) = (inherited.local.clone(), inherited.are_own);
         file.inherit(inherited, former.is_some(), &known.current(FileKind::Recipient));
-        secrets::check_recipient(&file, &known)?;
+        secrets::check_recipient(&file, &known, note)?;
         // A Region that is added again does not have the port of its former node.
         let is_new = members.serving(&directory.node.region).is_err();
-        let mut options = options;
         options.grpc_port = options.grpc_port.or(is_new.then_some(port));
         file.apply(options);
 
         let region = &directory.node.region;
-        names::set_url(&mut file, api_names, region, members, base);
+        names::set_url(&mut file, &api_names, region, members, base);
         directory.names.extend(api_names.of(region));
         directory.names.extend(file.api_host());
-        directory.names.extend(names::former(client, members, region, &places).await);
+        directory.names.extend(names::former(client, members, region, &places, note).await);
 
         if file.is_for_standby() {
             standby::address(&directory.host)?;
         }
-        file.left_out(&local, are_own).iter().for_each(output::note);
+        file.left_out(&local, are_own).into_iter().for_each(note);
         let owner = (&directory.cluster_id, &directory.node.region);
         directory.compared_root_key = RootKey::of(&file, directory.root_key.as_deref(), owner, &known)?;
         directory.node_file = file;
@@ -160,7 +203,7 @@ impl Directory {
     }
 
     /// Returns whether the node gets a root key that the Region did not have.
-    pub(super) fn has_new_root_key(&self) -> bool {
+    pub fn has_new_root_key(&self) -> bool {
         matches!(self.compared_root_key, RootKey::Missing | RootKey::New(_))
     }
 
@@ -169,33 +212,38 @@ impl Directory {
     ///
     /// # Errors
     /// Fails when its file may be in offline storage, unless `wants_new` is set.
-    pub(super) fn check_root_key(&self, wants_new: bool) -> Result<(), Failure> {
+    pub fn check_root_key(&self, wants_new: bool) -> kms_client::Result<()> {
         if wants_new || self.compared_root_key != RootKey::Missing {
             return Ok(());
         }
         let region = &self.node.region;
         if self.are_secrets_online {
-            output::note(format_args!(
+            (self.note)(format!(
                 "meridian: warning: {} is missing, so {region} gets a new root key. If you have that file in offline storage, \
                  stop and copy it back.",
                 self.path.join(ROOT_KEY).display()
             ));
             return Ok(());
         }
-        Err(Failure::configuration(format!(
+        Err(configuration_error(format!(
             "{} is missing; copy it there from offline storage. If the root key of {region} is lost or stolen, use `region \
              replace` with --new-root-key. Nothing was changed",
             self.path.join(ROOT_KEY).display()
         )))
     }
 
-    /// Returns the certificates of the Region's former nodes. [`Self::write`] overwrites one of them.
-    pub(super) const fn former_certificates(&self) -> &FormerCertificates {
+    /// Returns the node's Region.
+    pub const fn region(&self) -> &RegionName {
+        &self.node.region
+    }
+
+    /// Returns the certificates in the directories of the Region's former nodes. [`Self::write`] overwrites one of them.
+    pub const fn former_certificates(&self) -> &BTreeSet<CertificateId> {
         &self.former_certificates
     }
 
     /// Returns what a plan says about the root key.
-    pub(super) fn describe_root_key(&self) -> String {
+    pub fn describe_root_key(&self) -> String {
         self.compared_root_key.describe()
     }
 
@@ -203,15 +251,16 @@ impl Directory {
     ///
     /// # Errors
     /// Fails when it cannot be created.
-    pub(super) fn create(&self) -> anyhow::Result<()> {
+    pub fn create(&self) -> anyhow::Result<()> {
         files::create_private_directory(&self.path).with_context(|| format!("cannot create {}", self.path.display()))
     }
 
-    /// Writes the directory and the node's address in the cluster file, and prints what to do with them.
+    /// Writes the directory and the node's address in the cluster file, and reports what to do with them.
     ///
     /// # Errors
     /// Fails when a file cannot be written.
-    pub(super) fn write(&self) -> anyhow::Result<()> {
+    pub fn write(&self) -> anyhow::Result<()> {
+        let note = self.note;
         self.common(&DEFAULTS).write_credentials(&self.path, &self.node, &self.names)?;
         // The directory may have had an older one.
         files::replace(&self.path.join(PRINCIPALS), self.principals.as_bytes(), 0o600)?;
@@ -233,30 +282,23 @@ impl Directory {
         let has_recipient = self.path.join(RECIPIENT).exists();
         let installation =
             if has_recipient { installation } else { installation.replace(&format!(" {RECIPIENT}"), "") };
-        output::note(format_args!("Copy {} to {}.{installation}", self.path.display(), self.host));
+        note(format!("Copy {} to {}.{installation}", self.path.display(), self.host));
         let copies = self.node_file.copied_files().join(" ");
         if !copies.is_empty() {
-            output::note(format_args!("Install these copies beside node.toml, and keep them up to date: {copies}"));
+            note(format!("Install these copies beside node.toml, and keep them up to date: {copies}"));
         }
         let clients = match self.node_file.api_url() {
             Some(url) => format!("Make sure that {url} leads clients to the new node"),
             None => "Give clients the Region's address".to_owned(),
         };
-        output::note(format_args!(
-            "{clients}. {} is unchanged.",
-            base_of(&self.cluster_file).join("aws.config").display()
-        ));
+        note(format!("{clients}. {} is unchanged.", base_of(&self.cluster_file).join("aws.config").display()));
         if let Some(folder) = self.node_file.backup_directory() {
-            output::note(format_args!(
-                "The machine needs the backup folder {folder}, on another volume than the data."
-            ));
+            note(format!("The machine needs the backup folder {folder}, on another volume than the data."));
         }
         for setting in self.node_file.accepted_risks() {
-            output::note(format_args!(
-                "The new node has {setting} = false too. Remove that unless you accept the risk."
-            ));
+            note(format!("The new node has {setting} = false too. Remove that unless you accept the risk."));
         }
-        output::note(TAKE_OFFLINE);
+        note(TAKE_OFFLINE.to_owned());
         Ok(())
     }
 
@@ -281,7 +323,7 @@ impl Directory {
 ///
 /// # Errors
 /// Fails when its address is unknown.
-pub(super) fn peer(member: &Member, client: &Client) -> anyhow::Result<Peer> {
+pub fn peer(member: &Member, client: &Client) -> anyhow::Result<Peer> {
     let region = RegionName::parse(&member.region)?;
     let recorded = Some(member.address.as_str()).filter(|address| !address.is_empty());
     let address = recorded.or_else(|| client.address_of(&region));

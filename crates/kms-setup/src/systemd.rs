@@ -1,20 +1,20 @@
 //! Installing a node as a systemd service: the unit, where it has its data, and the commands.
 
 /// The unit. `deploy/` has it for packages, too.
-pub(super) const UNIT: &str = include_str!("../../../../../deploy/meridian-node.service");
+pub const UNIT: &str = include_str!("../../../deploy/meridian-node.service");
 /// Name of its file.
-pub(super) const UNIT_NAME: &str = "meridian-node.service";
+pub(crate) const UNIT_NAME: &str = "meridian-node.service";
 /// The unit and the timer that back up a Region every day, with their file names. An operator's machine runs them.
-pub(in crate::cli) const BACKUP_UNITS: [(&str, &str); 2] = [
-    ("meridian-backup@.service", include_str!("../../../../../deploy/meridian-backup@.service")),
-    ("meridian-backup@.timer", include_str!("../../../../../deploy/meridian-backup@.timer")),
+pub const BACKUP_UNITS: [(&str, &str); 2] = [
+    ("meridian-backup@.service", include_str!("../../../deploy/meridian-backup@.service")),
+    ("meridian-backup@.timer", include_str!("../../../deploy/meridian-backup@.timer")),
 ];
 /// The directory that systemd makes for the service.
-pub(super) const DATA_DIR: &str = "/var/lib/meridian";
+pub(crate) const DATA_DIR: &str = "/var/lib/meridian";
 
 /// Installs a Region's directory on its machine. The service's user owns what the service reads, except for the root
 /// key: systemd reads that and passes it on as a credential.
-pub(super) const INSTALL: &str = "\
+pub(crate) const INSTALL: &str = "\
 # Without the Debian package, first:
 useradd --system --home-dir /var/lib/meridian --shell /usr/sbin/nologin meridian
 install -d -m 0750 -o root -g meridian /etc/meridian
@@ -29,8 +29,10 @@ systemctl enable --now meridian-node
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::node_directory::{DEFAULTS, NodeSettings};
-    use crate::exit::Exit;
+    use crate::api_names::ApiNames;
+    use crate::init::{self, BackupOptions, NewCluster, Place, Retention};
+    use crate::node_directory::{DEFAULTS, NodeSettings};
+    use kms_types::{AccountId, ClusterId, Partition, RegionName};
     use std::path::Path;
 
     /// Returns the values of a key of the unit.
@@ -57,13 +59,19 @@ mod tests {
     fn unit_and_files_fit_together() {
         let directory = tempfile::tempdir().unwrap();
         let out = directory.path().join("prod");
-        let line = format!(
-            "meridian init --systemd --out {} --cluster-id prod --account 111122223333 --region us-east-1=10.0.0.1",
-            out.display()
-        );
-        let args = crate::cli::tests::init_args(&line);
-        let settings_for_systemd = NodeSettings { systemd: true, ..DEFAULTS };
-        let steps = crate::cli::init::write(&args).unwrap().installation(&settings_for_systemd);
+        let common = NodeSettings { systemd: true, ..DEFAULTS };
+        let place = Place { region: RegionName::parse("us-east-1").unwrap(), host: "10.0.0.1".to_owned(), port: None };
+        let cluster = NewCluster {
+            out: out.clone(),
+            cluster_id: ClusterId::parse("prod").unwrap(),
+            partition: Partition::default(),
+            account: AccountId::parse("111122223333").unwrap(),
+            members: init::members(&[place], &[], &ApiNames::default(), &common).unwrap(),
+            settings: common,
+            backups: Some(BackupOptions::default()),
+            retention: Retention::default(),
+        };
+        let steps = init::write(&cluster).unwrap().instructions.join("\n");
         let written = out.join("us-east-1");
         let text = std::fs::read_to_string(written.join("node.toml")).unwrap();
         let config: toml::Value = toml::from_str(&text).unwrap();
@@ -101,32 +109,14 @@ mod tests {
     }
 
     #[test]
-    fn the_unit_reloads_and_does_not_repeat_a_start_that_cannot_succeed() {
+    fn the_unit_reloads_with_a_program_that_the_package_requires() {
         assert_eq!(setting("ExecReload"), "/bin/kill -HUP $MAINPID");
-        let codes: Vec<i32> =
-            setting("RestartPreventExitStatus").split(' ').map(|code| code.parse().unwrap()).collect();
-        // systemd.exec(5): the program cannot be run, and a credential is missing.
-        assert!([Exit::Configuration as i32, 203, 243].iter().all(|code| codes.contains(code)), "{codes:?}");
-        assert!(include_str!("../../../../../deploy/debian/build").contains("procps"), "it has /bin/kill");
-    }
-
-    #[test]
-    fn the_backup_unit_runs_a_valid_command_with_the_files_of_the_manual() {
-        let [(_, service), (_, timer)] = BACKUP_UNITS;
-        let command = service.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).unwrap();
-        let command = command.replace("%i", "us-east-1");
-        assert!(crate::cli::tests::is_accepted(&command), "{command}");
-        let manual = include_str!("../../../../../docs/backups.md");
-        for word in command.split(' ').filter(|word| word.starts_with('/')) {
-            let (directory, name) = word.rsplit_once('/').unwrap();
-            assert!(manual.contains(directory) && manual.contains(name), "{word}");
-        }
-        assert!(timer.contains("OnCalendar=daily"));
+        assert!(include_str!("../../../deploy/debian/build").contains("procps"), "it has /bin/kill");
     }
 
     #[test]
     fn the_manual_has_the_commands() {
-        let manual = include_str!("../../../../../docs/install.md");
+        let manual = include_str!("../../../docs/install.md");
         for command in INSTALL.lines().filter(|line| !line.starts_with('#')) {
             assert!(manual.lines().any(|line| line == command), "{command}");
         }

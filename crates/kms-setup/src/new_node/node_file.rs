@@ -1,13 +1,10 @@
 //! The `node.toml` of a new node: what the Region's former file had, the cluster's settings, and the command's options.
 
 use super::inherited::Inherited;
-use crate::cli::init::standby;
-use crate::cli::node_directory::api_names::api_url;
-use crate::cli::node_directory::{CONTAINER_DATA_DIR, NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
-use crate::cli::time;
-use crate::exit::Failure;
+use crate::api_names::api_url;
+use crate::node_directory::{CONTAINER_DATA_DIR, NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
+use crate::{configuration_error, standby};
 use anyhow::Context as _;
-use clap::Args;
 use kms_core::orders::host_and_port;
 use kms_crypto::BackupRecipient;
 use kms_files::{files, text_file};
@@ -29,35 +26,28 @@ const PUBLIC_EXTENSIONS: [&str; 5] = ["crt", "json", "jwks", "pem", "pub"];
 const LISTENERS: [&str; 3] = ["api.listen", "grpc.listen", "ops.listen"];
 
 /// Options for a node on a real machine. Each takes precedence over the Region's former `node.toml`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
-pub(super) struct NodeOptions {
-    /// Port of the AWS KMS API (HTTPS) [default: as before, or 8710].
-    #[arg(long, value_name = "PORT")]
-    api_port: Option<u16>,
-    /// Port of the gRPC services [default: as before, or 8720].
-    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
-    pub(super) grpc_port: Option<u16>,
-    /// Port of metrics and health [default: as before, or 8730].
-    #[arg(long, value_name = "PORT")]
-    ops_port: Option<u16>,
-    /// One-way latency between Regions, such as 50ms; election timeouts are multiples of it. A bare number means
-    /// milliseconds [default: the cluster's timeouts].
-    #[arg(long, value_name = "DURATION", value_parser = time::whole(time::MILLISECONDS, 0..=1_000_u64))]
-    latency: Option<u64>,
-    /// Write for a machine with systemd: a unit beside node.toml, data in /var/lib/meridian, the root key as a credential.
-    #[arg(long)]
-    systemd: bool,
-    /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
-    #[arg(long, conflicts_with = "systemd")]
-    containers: bool,
-    /// Write for a Region that Pacemaker moves between machines (docs/standby.md). The host must be its IP address.
-    #[arg(long, requires = "systemd")]
-    standby: bool,
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NodeOptions {
+    /// Port of the AWS KMS API.
+    pub api_port: Option<u16>,
+    /// Port of the gRPC services.
+    pub grpc_port: Option<u16>,
+    /// Port of metrics and health.
+    pub ops_port: Option<u16>,
+    /// One-way latency between Regions, in milliseconds.
+    pub latency: Option<u64>,
+    /// Whether the node runs as a systemd service.
+    pub systemd: bool,
+    /// Whether the node runs in the container image.
+    pub containers: bool,
+    /// Whether Pacemaker moves the node between machines.
+    pub standby: bool,
 }
 
 impl NodeOptions {
     /// Returns the options that do not change the node's address.
-    pub(super) const fn without_grpc_port(self) -> Self {
+    #[must_use]
+    pub const fn without_grpc_port(self) -> Self {
         Self { grpc_port: None, ..self }
     }
 }
@@ -82,8 +72,7 @@ impl NodeFile {
         if !path.exists() {
             return Ok(None);
         }
-        let wrong =
-            |fault: String| Failure::configuration(format!("{}: {fault}; correct or remove it", path.display()));
+        let wrong = |fault: String| configuration_error(format!("{}: {fault}; correct or remove it", path.display()));
         let text = text_file::read(&path).map_err(|fault| wrong(fault.to_string()))?;
         Ok(Some(Self::parse(&text, directory).map_err(|fault| wrong(fault.to_string()))?))
     }

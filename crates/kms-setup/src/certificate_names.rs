@@ -1,19 +1,19 @@
 //! The names that a node's next certificate must keep, because clients use them.
 
-use crate::cli::node_directory::NODE_TOML;
+use crate::node_directory::NODE_TOML;
 use anyhow::Context as _;
 use kms_core::orders::host_and_port;
 use kms_files::text_file;
 use kms_node::config::https_host_and_port;
 use kms_tls::{pem_file, pki};
-use rustls::pki_types::CertificateDer;
+use rustls_pki_types::CertificateDer;
 use std::net::IpAddr;
 use std::path::Path;
 use x509_parser::extensions::GeneralName;
 
 /// Returns the names for a new certificate of a node: those of the one in its directory, the host of its `api.url`, and the
 /// host of its address.
-pub(in crate::cli) fn hosts_of(directory: &Path, address: &str) -> anyhow::Result<Vec<String>> {
+pub fn hosts_of(directory: &Path, address: &str) -> anyhow::Result<Vec<String>> {
     let (host, _) = host_and_port(address).context("an endpoint has no port")?;
     let mut hosts = hosts_in(&directory.join("node.pem"));
     hosts.extend(api_host(directory));
@@ -29,12 +29,12 @@ fn api_host(directory: &Path) -> Option<String> {
 }
 
 /// Returns [`names_in`] of the certificate in a file; none if it is unreadable.
-pub(in crate::cli) fn hosts_in(file: &Path) -> Vec<String> {
+pub fn hosts_in(file: &Path) -> Vec<String> {
     names_in(&pem_file::certificates(file).map(|found| found.der).unwrap_or_default())
 }
 
 /// Returns the DNS names and addresses of a certificate, by which clients may reach its node.
-pub(in crate::cli) fn names_in(chain: &[CertificateDer<'_>]) -> Vec<String> {
+pub fn names_in(chain: &[CertificateDer<'_>]) -> Vec<String> {
     let Some(own) = pki::chain::parsed(chain).next() else { return Vec::new() };
     let Ok(Some(names)) = own.subject_alternative_name() else { return Vec::new() };
     let host = |name: &GeneralName<'_>| match *name {

@@ -4,11 +4,10 @@
 //! only for a node of an earlier version, which does not report its settings.
 
 use super::node_file::NodeFile;
-use crate::exit::Failure;
-use crate::output;
+use crate::Note;
 use futures::future::join_all;
 use kms_client::members::{Member, MemberList};
-use kms_client::{Client, ClientError, Role, Standing};
+use kms_client::{Client, ClientError, ErrorKind, Role, Standing};
 use kms_node::config::Setting;
 use kms_proto::cluster::v1::{ListSettingsRequest, NodeSetting};
 use kms_types::RegionName;
@@ -37,6 +36,7 @@ pub(super) async fn ask(
     members: &MemberList,
     region: &RegionName,
     base: &Path,
+    note: Note,
 ) -> anyhow::Result<Inherited> {
     let is_source = |member: &&Member| member.standing == Standing::Present && member.reachable;
     let asked = members.members.iter().filter(is_source);
@@ -52,21 +52,22 @@ pub(super) async fn ask(
                 sources.push(settings);
                 local.extend(of_machine);
             }
-            Err(error) => output::note(format_args!("The settings of {} are unknown: {error:#}", member.region)),
+            Err(error) => note(format!("The settings of {} are unknown: {error:#}", member.region)),
         }
     }
     if sources.is_empty() {
         sources = of_witnesses;
     }
     if sources.is_empty() {
-        return Err(Failure::unavailable("no Region reports the cluster's settings; nothing was changed").into());
+        return Err(ClientError::new(
+            ErrorKind::Unavailable,
+            "no Region reports the cluster's settings; nothing was changed",
+        )
+        .into());
     }
     let (settings, differing) = most_common(&sources);
     if !differing.is_empty() {
-        output::note(format_args!(
-            "These settings differ between Regions; check the new node's: {}",
-            differing.join(", ")
-        ));
+        note(format!("These settings differ between Regions; check the new node's: {}", differing.join(", ")));
     }
     Ok(Inherited { settings, local, are_own: false })
 }

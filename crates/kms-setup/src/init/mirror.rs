@@ -1,8 +1,8 @@
 //! The audit mirror of a new cluster.
 
 use super::members::Site;
-use crate::cli::node_directory::NodeSettings;
-use crate::cli::operator;
+use crate::node_directory::NodeSettings;
+use crate::operator;
 use kms_client::Cluster;
 use kms_client::advice::quoted;
 use kms_types::{OperatorName, Rights};
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn the_cluster_file_names_the_directory_of_the_unit() {
-        let unit = include_str!("../../../../../deploy/meridian-audit-mirror.service");
+        let unit = include_str!("../../../../deploy/meridian-audit-mirror.service");
         assert!(unit.contains(&format!(" {SYSTEM_DIRECTORY} ")));
     }
 }

@@ -4,9 +4,8 @@
 //! fingerprints that the Regions report.
 
 use super::node_file::NodeFile;
-use crate::cli::node_directory::{PRINCIPALS, ROOT_KEY};
-use crate::exit::Failure;
-use crate::output;
+use crate::node_directory::{PRINCIPALS, ROOT_KEY};
+use crate::{Note, configuration_error};
 use anyhow::Context as _;
 use kms_core::control::{ClusterFingerprints, FileKind};
 use kms_files::text_file;
@@ -54,7 +53,7 @@ impl RootKey {
                     "file" => "Put the present one in its place".to_owned(),
                     _ => format!("Copy the present [root_key] ({provider}) into the node.toml beside it"),
                 };
-                return Err(Failure::configuration(format!(
+                return Err(configuration_error(format!(
                     "{} is a root key that {region} has replaced. {remedy}, or remove the file to give the Region a new root \
                      key; nothing was changed",
                     local.display()
@@ -84,7 +83,11 @@ impl RootKey {
 ///
 /// # Errors
 /// Fails when none is, or one cannot be read.
-pub(super) fn principals(directories: &[PathBuf], known: &ClusterFingerprints) -> anyhow::Result<Zeroizing<String>> {
+pub(super) fn principals(
+    directories: &[PathBuf],
+    known: &ClusterFingerprints,
+    note: Note,
+) -> anyhow::Result<Zeroizing<String>> {
     let (current, mut outdated) = (known.current(FileKind::Principals), Vec::new());
     for path in directories.iter().map(|directory| directory.join(PRINCIPALS)).filter(|path| path.exists()) {
         let text = Zeroizing::new(text_file::read(&path).with_context(|| format!("cannot read {}", path.display()))?);
@@ -93,21 +96,14 @@ pub(super) fn principals(directories: &[PathBuf], known: &ClusterFingerprints) -
         }
         let own = parse_principals(&text, &path, None).map(|all| principals_fingerprint(&all)).unwrap_or_default();
         if current.is_empty() {
-            output::note(format_args!(
-                "No Region reports its principals file. Check that {} is up to date.",
-                path.display()
-            ));
+            note(format!("No Region reports its principals file. Check that {} is up to date.", path.display()));
         } else if !current.contains(own.as_str()) {
             outdated.push(path);
             continue;
         } else if !outdated.is_empty() || known.in_use(FileKind::Principals).any(|(_, other)| other != own) {
             let users = known.in_use(FileKind::Principals).filter(|(_, other)| *other == own);
             let users: Vec<&str> = users.map(|(region, _)| region.as_str()).collect();
-            output::note(format_args!(
-                "The new node gets {}, the principals file of {}.",
-                path.display(),
-                users.join(", ")
-            ));
+            note(format!("The new node gets {}, the principals file of {}.", path.display(), users.join(", ")));
         }
         return Ok(text);
     }
@@ -118,7 +114,7 @@ pub(super) fn principals(directories: &[PathBuf], known: &ClusterFingerprints) -
     };
     let source = known.in_use(FileKind::Principals).find(|(_, it)| current.contains(it));
     let source = source.map_or("a running Region", |(region, _)| region.as_str());
-    Err(Failure::configuration(format!(
+    Err(configuration_error(format!(
         "{fault}; copy the one of {source} to {} (mode 0600) and repeat the command",
         place.display()
     ))
@@ -129,10 +125,10 @@ pub(super) fn principals(directories: &[PathBuf], known: &ClusterFingerprints) -
 ///
 /// # Errors
 /// Fails when the node's `backup.recipients` omits it, so that the node would not start.
-pub(super) fn check_recipient(file: &NodeFile, known: &ClusterFingerprints) -> anyhow::Result<()> {
+pub(super) fn check_recipient(file: &NodeFile, known: &ClusterFingerprints, note: Note) -> anyhow::Result<()> {
     let Some(own) = file.recipient() else { return Ok(()) };
     if file.omits_recipient(&own) {
-        return Err(Failure::configuration(format!(
+        return Err(configuration_error(format!(
             "the new node's backup.recipient has the fingerprint {own}, which is not in backup.recipients; correct it in \
              the running Regions and in the former node.toml, and repeat the command"
         ))
@@ -140,7 +136,7 @@ pub(super) fn check_recipient(file: &NodeFile, known: &ClusterFingerprints) -> a
     }
     let current = known.current(FileKind::Recipient);
     if !current.is_empty() && !current.contains(own.as_str()) {
-        output::note(format_args!("The new node's backup recipient {own} is not the Regions' latest one; check it."));
+        note(format!("The new node's backup recipient {own} is not the Regions' latest one; check it."));
     }
     Ok(())
 }

@@ -1,25 +1,26 @@
 //! A Region that Pacemaker moves between machines, together with two replicated volumes and its address.
 
-use crate::exit::Failure;
+use crate::usage_error;
+use kms_client::ClientError;
 use kms_files::files;
 use std::net::IpAddr;
 use std::path::Path;
 
 /// The backup folder, on the second volume.
-pub(in crate::cli) const BACKUP_FOLDER: &str = "/srv/meridian-backup/folder";
+pub(crate) const BACKUP_FOLDER: &str = "/srv/meridian-backup/folder";
 /// The data directory, on the first volume beside `etc`.
-pub(in crate::cli) const DATA_DIR: &str = "/srv/meridian/data";
+pub(crate) const DATA_DIR: &str = "/srv/meridian/data";
 /// The value of `limits.disk_watch_ms`.
-pub(in crate::cli) const WATCH_MS: i64 = 10_000;
+pub(crate) const WATCH_MS: i64 = 10_000;
 
-const DROP_IN: &str = include_str!("../../../../../deploy/standby/standby.conf");
-const PACEMAKER: &str = include_str!("../../../../../deploy/standby/pacemaker.xml");
-const DRBD: &str = include_str!("../../../../../deploy/standby/meridian.res");
+const DROP_IN: &str = include_str!("../../../deploy/standby/standby.conf");
+const PACEMAKER: &str = include_str!("../../../deploy/standby/pacemaker.xml");
+const DRBD: &str = include_str!("../../../deploy/standby/meridian.res");
 /// The Region's address in Pacemaker's configuration.
 const EXAMPLE_ADDRESS: &str = "192.0.2.10";
 
 /// The commands, which docs/standby.md explains.
-pub(in crate::cli) const INSTALL: &str = "
+pub(crate) const INSTALL: &str = "
 On each machine of a Region, as root, in the copied directory, with the package installed:
 install -m 0600 -o root -g root root.key /etc/meridian
 install -D -m 0644 standby.conf /etc/systemd/system/meridian-node.service.d/standby.conf
@@ -42,16 +43,16 @@ cibadmin --modify --allow-create --scope configuration --xml-file pacemaker.xml
 ///
 /// # Errors
 /// Fails for a host name, which Pacemaker cannot move.
-pub(in crate::cli) fn address(host: &str) -> Result<IpAddr, Failure> {
+pub(crate) fn address(host: &str) -> Result<IpAddr, ClientError> {
     host.parse().map_err(|_name| {
-        Failure::usage(format!(
+        usage_error(format!(
             "--standby needs the IP address that moves with each Region, and {host} is a name; --api-name adds names"
         ))
     })
 }
 
 /// Adds the unit's drop-in and the configurations of DRBD and Pacemaker to a Region's directory.
-pub(in crate::cli) fn write(directory: &Path, address: IpAddr) -> std::io::Result<()> {
+pub(crate) fn write(directory: &Path, address: IpAddr) -> std::io::Result<()> {
     files::replace(&directory.join("standby.conf"), DROP_IN.as_bytes(), 0o644)?;
     files::replace(&directory.join("meridian.res"), DRBD.as_bytes(), 0o644)?;
     let configuration = PACEMAKER.replace(EXAMPLE_ADDRESS, &address.to_string());
@@ -64,7 +65,7 @@ mod tests {
 
     #[test]
     fn the_files_and_the_manual_name_the_same_places() {
-        let manual = include_str!("../../../../../docs/standby.md");
+        let manual = include_str!("../../../docs/standby.md");
         for command in INSTALL.lines().filter(|line| !line.is_empty() && !line.ends_with(':')) {
             assert!(manual.lines().any(|line| line == command), "{command}");
         }
@@ -78,7 +79,7 @@ mod tests {
 
     #[test]
     fn drbd_replicates_through_the_tunnel_of_the_manual_and_is_promoted_before_a_mount() {
-        let manual = include_str!("../../../../../docs/standby.md");
+        let manual = include_str!("../../../docs/standby.md");
         let addresses: Vec<&str> = DRBD.lines().filter_map(|line| line.trim().strip_prefix("address ")).collect();
         assert_eq!(addresses.len(), 3);
         for (host, _port) in addresses.iter().map(|address| address.split_once(':').unwrap()) {

@@ -1,10 +1,9 @@
 //! The backup folder of the Regions of a new cluster.
 
 use super::members::Site;
-use crate::cli::backup::keygen::{self, IDENTITY, RECIPIENT};
-use crate::cli::node_directory::NodeSettings;
-use crate::exit::Failure;
-use clap::Args;
+use crate::backup_keys::{self, IDENTITY, RECIPIENT};
+use crate::node_directory::NodeSettings;
+use crate::{standby, usage_error};
 use kms_crypto::BackupRecipient;
 use kms_files::files;
 use kms_node::config::{BackupTemplate, read_recipient};
@@ -17,26 +16,19 @@ const DROP_IN: &str = "backup-folder.conf";
 /// The folder of a service or a container.
 const SYSTEM_FOLDER: &str = "/var/backups/meridian";
 /// The folder of any other node, beside its `node.toml`.
-pub(in crate::cli) const LOCAL_FOLDER: &str = "backups";
+pub(crate) const LOCAL_FOLDER: &str = "backups";
 /// What `init` prints for `--no-backup`.
 pub(super) const DECLINED: &str = "\
 Backups           none, as --no-backup asks. A lost disk takes the Region's single-Region keys,
                   aliases, grants and imported key material";
 
-/// The options for backups.
-#[derive(Debug, Args)]
-pub(super) struct BackupArgs {
-    /// Encrypt backups to this public key, recipient.pub of `meridian backup keygen` [default: a new key pair in
-    /// DIR/backup-keys].
-    #[arg(long, value_name = "FILE")]
-    backup_recipient: Option<PathBuf>,
-    /// The backup folder on each machine; put it on another volume than the data [default: /var/backups/meridian with
-    /// --systemd or --containers, otherwise `backups` beside node.toml].
-    #[arg(long, value_name = "DIR", value_parser = absolute)]
-    backup_directory: Option<String>,
-    /// Set up no backups, and accept that a lost disk takes the Region's single-Region keys.
-    #[arg(long, conflicts_with_all = ["backup_recipient", "backup_directory", "standby"])]
-    no_backup: bool,
+/// How the Regions of a new cluster make backups.
+#[derive(Clone, Debug, Default)]
+pub struct BackupOptions {
+    /// The file of the public key; `None` for a new key pair.
+    pub recipient: Option<PathBuf>,
+    /// The backup folder on each machine; `None` for the usual one.
+    pub directory: Option<String>,
 }
 
 /// The backups that the options ask for.
@@ -58,26 +50,22 @@ pub(super) struct Backups {
     systemd: bool,
 }
 
-impl BackupArgs {
-    /// Checks the options without writing anything; `None` for `--no-backup`.
+impl BackupOptions {
+    /// Checks the options without writing anything.
     ///
     /// # Errors
     /// Fails when the recipient's file has no public key, or the folder is inside the data directory.
-    pub(super) fn plan(&self, settings: &NodeSettings) -> anyhow::Result<Option<BackupPlan>> {
-        if self.no_backup {
-            return Ok(None);
-        }
-
+    pub(super) fn plan(&self, settings: &NodeSettings) -> anyhow::Result<BackupPlan> {
         let usual = if settings.systemd || settings.containers { SYSTEM_FOLDER } else { LOCAL_FOLDER };
-        let usual = if settings.standby { super::standby::BACKUP_FOLDER } else { usual };
-        let directory = self.backup_directory.as_deref().unwrap_or(usual).to_owned();
+        let usual = if settings.standby { standby::BACKUP_FOLDER } else { usual };
+        let directory = self.directory.as_deref().unwrap_or(usual).to_owned();
         if Path::new(&directory).starts_with(settings.data_dir()) {
             let message = format!("--backup-directory is inside {} and would be lost with it", settings.data_dir());
-            return Err(Failure::usage(message).into());
+            return Err(usage_error(message).into());
         }
 
-        let recipient = self.backup_recipient.as_deref().map(read_recipient).transpose()?;
-        Ok(Some(BackupPlan { directory, recipient, systemd: settings.systemd }))
+        let recipient = self.recipient.as_deref().map(read_recipient).transpose()?;
+        Ok(BackupPlan { directory, recipient, systemd: settings.systemd })
     }
 }
 
@@ -90,7 +78,7 @@ impl BackupPlan {
         let keys = out.join(KEYS);
         let (recipient, identity) = match self.recipient {
             Some(recipient) => (recipient, None),
-            None => (keygen::write(&keys)?, Some(keys.join(IDENTITY))),
+            None => (backup_keys::write(&keys)?, Some(keys.join(IDENTITY))),
         };
 
         let allowed = hex::encode(recipient.fingerprint());
@@ -152,15 +140,6 @@ impl Backups {
     }
 
     fn needs_drop_in(&self) -> bool {
-        self.systemd && ![SYSTEM_FOLDER, super::standby::BACKUP_FOLDER].contains(&self.section.directory.as_str())
+        self.systemd && ![SYSTEM_FOLDER, standby::BACKUP_FOLDER].contains(&self.section.directory.as_str())
     }
-}
-
-/// Accepts a path that a shell and a systemd unit read without quotes.
-pub(super) fn absolute(path: &str) -> Result<String, String> {
-    let is_plain = path.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
-    if path.starts_with('/') && is_plain {
-        return Ok(path.to_owned());
-    }
-    Err("must be an absolute path of letters, digits, `.`, `_` and `-`".to_owned())
 }

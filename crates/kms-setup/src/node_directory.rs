@@ -1,11 +1,6 @@
 //! The directory that is copied to a Region's machine: configuration, certificate, root key and principals.
 
-pub(super) mod api_names;
-pub(super) mod systemd;
-
-use super::init::standby;
-use super::time;
-use clap::Args;
+use crate::{standby, systemd};
 use kms_core::control::RegionRole;
 use kms_core::orders::host_and_port;
 use kms_files::files;
@@ -13,24 +8,24 @@ use kms_node::config::{
     self, AcceptedRisks, BackupTemplate, NodeTemplate, Peer, RetentionTemplate, RootKeyPlace, raft_timing_ms,
 };
 use kms_tls::pki::{self, Authority};
-use kms_types::{ClusterId, Partition, RegionName};
+use kms_types::{ClusterId, Partition};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 /// File of a Region's root key.
-pub(super) const ROOT_KEY: &str = "root.key";
+pub(crate) const ROOT_KEY: &str = "root.key";
 /// File of the principals, the same in every Region.
-pub(super) const PRINCIPALS: &str = "principals.toml";
+pub(crate) const PRINCIPALS: &str = "principals.toml";
 /// File of a node's configuration.
-pub(super) const NODE_TOML: &str = "node.toml";
+pub(crate) const NODE_TOML: &str = "node.toml";
 /// The advice of every command that leaves a node's secrets in the operator's directory.
-pub(super) const TAKE_OFFLINE: &str = "After the installation, move each root.key and node-key.pem to offline storage, with ca-key.pem (docs/install.md).";
+pub const TAKE_OFFLINE: &str = "After the installation, move each root.key and node-key.pem to offline storage, with ca-key.pem (docs/install.md).";
 /// Data directory of a node with systemd.
-pub(super) const SYSTEMD_DATA_DIR: &str = systemd::DATA_DIR;
+pub(crate) const SYSTEMD_DATA_DIR: &str = systemd::DATA_DIR;
 /// Data directory of a node in a container. It is below its volume, whose top directory may belong to root.
-pub(super) const CONTAINER_DATA_DIR: &str = "/var/lib/meridian/data";
+pub(crate) const CONTAINER_DATA_DIR: &str = "/var/lib/meridian/data";
 /// The settings of a node without options.
-pub(super) const DEFAULTS: NodeSettings = NodeSettings {
+pub const DEFAULTS: NodeSettings = NodeSettings {
     api_port: 8710,
     grpc_port: 8720,
     ops_port: 8730,
@@ -43,45 +38,34 @@ pub(super) const DEFAULTS: NodeSettings = NodeSettings {
 };
 
 /// Ports and timing, which are usually the same in every Region.
-#[derive(Clone, Debug, Args)]
-pub(super) struct NodeSettings {
-    /// Port of the AWS KMS API (HTTPS).
-    #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.api_port)]
-    pub(super) api_port: u16,
+#[derive(Clone, Debug)]
+pub struct NodeSettings {
+    /// Port of the AWS KMS API.
+    pub api_port: u16,
     /// Port of the gRPC services.
-    #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.grpc_port)]
-    pub(super) grpc_port: u16,
+    pub grpc_port: u16,
     /// Port of metrics and health.
-    #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.ops_port)]
-    pub(super) ops_port: u16,
-    /// Address of metrics and health, which have no authentication [default: loopback, or all with --containers].
-    #[arg(long, value_name = "IP")]
-    pub(super) ops_address: Option<IpAddr>,
-    /// One-way latency between the two most distant Regions, such as 50ms; it sets heartbeats and election timeouts.
-    /// A lower value makes a failover faster. A bare number means milliseconds.
-    #[arg(long, value_name = "DURATION", default_value_t = DEFAULTS.latency, value_parser = time::whole(time::MILLISECONDS, 0..=1_000_u64))]
-    pub(super) latency: u64,
-    /// Write for machines with systemd: a unit beside each node.toml, data in /var/lib/meridian, the root key as a
-    /// credential.
-    #[arg(long)]
-    pub(super) systemd: bool,
-    /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
-    #[arg(long, conflicts_with = "systemd")]
-    pub(super) containers: bool,
-    /// Write for Regions that Pacemaker moves between machines with a replicated volume (docs/standby.md). Each host must
-    /// be the IP address that moves with its Region.
-    #[arg(long, requires = "systemd", conflicts_with = "backup_directory")]
-    pub(super) standby: bool,
+    pub ops_port: u16,
+    /// Address of metrics and health; by default loopback, or all addresses in a container.
+    pub ops_address: Option<IpAddr>,
+    /// One-way latency between the two most distant Regions, in milliseconds.
+    pub latency: u64,
+    /// Whether the node runs as a systemd service.
+    pub systemd: bool,
+    /// Whether the node runs in the container image.
+    pub containers: bool,
+    /// Whether Pacemaker moves the node between machines.
+    pub standby: bool,
 }
 
 impl NodeSettings {
     /// Returns the `host:port` at which other Regions reach a node.
-    pub(super) fn address(&self, host: &str) -> String {
+    pub fn address(&self, host: &str) -> String {
         with_port(host, self.grpc_port)
     }
 
     /// Returns the data directory of a node.
-    pub(super) const fn data_dir(&self) -> &'static str {
+    pub(crate) const fn data_dir(&self) -> &'static str {
         match (self.systemd, self.containers) {
             (true, _) if self.standby => standby::DATA_DIR,
             (true, _) => systemd::DATA_DIR,
@@ -91,7 +75,7 @@ impl NodeSettings {
     }
 
     /// Returns what to do on a Region's machine, in the copied directory.
-    pub(super) fn installation(&self) -> String {
+    pub(crate) fn installation(&self) -> String {
         if self.standby {
             standby::INSTALL.to_owned()
         } else if self.systemd {
@@ -107,22 +91,22 @@ impl NodeSettings {
 }
 
 /// What the directories of all nodes have in common.
-pub(super) struct NodeDirectories<'a> {
-    pub(super) settings: &'a NodeSettings,
-    pub(super) cluster_id: &'a ClusterId,
-    pub(super) partition: Partition,
-    pub(super) authority: &'a Authority,
-    pub(super) principals: &'a str,
+pub(crate) struct NodeDirectories<'a> {
+    pub(crate) settings: &'a NodeSettings,
+    pub(crate) cluster_id: &'a ClusterId,
+    pub(crate) partition: Partition,
+    pub(crate) authority: &'a Authority,
+    pub(crate) principals: &'a str,
     /// The URL of the node's API, if clients use another name than its host.
-    pub(super) api_url: Option<&'a str>,
+    pub(crate) api_url: Option<&'a str>,
     /// The members of the cluster.
-    pub(super) peers: &'a [Peer],
+    pub(crate) peers: &'a [Peer],
     /// The section for backups, if the nodes get one.
-    pub(super) backups: Option<&'a BackupTemplate>,
+    pub(crate) backups: Option<&'a BackupTemplate>,
     /// What happens to old audit records, if the operator has chosen it.
-    pub(super) audit_retention: Option<&'a RetentionTemplate>,
+    pub(crate) audit_retention: Option<&'a RetentionTemplate>,
     /// The risks that cause no finding.
-    pub(super) accepted_risks: AcceptedRisks,
+    pub(crate) accepted_risks: AcceptedRisks,
 }
 
 impl NodeDirectories<'_> {
@@ -130,7 +114,7 @@ impl NodeDirectories<'_> {
     ///
     /// # Errors
     /// Fails when a file cannot be written.
-    pub(super) fn write(&self, directory: &Path, node: &Peer, names: &[String], founds: bool) -> anyhow::Result<()> {
+    pub(crate) fn write(&self, directory: &Path, node: &Peer, names: &[String], founds: bool) -> anyhow::Result<()> {
         self.write_credentials(directory, node, names)?;
         config::create_root_key(&directory.join(ROOT_KEY))?;
         if self.settings.systemd {
@@ -143,7 +127,7 @@ impl NodeDirectories<'_> {
     ///
     /// # Errors
     /// Fails when a file cannot be written.
-    pub(super) fn write_credentials(&self, directory: &Path, node: &Peer, names: &[String]) -> anyhow::Result<()> {
+    pub(crate) fn write_credentials(&self, directory: &Path, node: &Peer, names: &[String]) -> anyhow::Result<()> {
         let authority = self.authority;
         let principals = if node.role == RegionRole::Witness { config::NO_PRINCIPALS } else { self.principals };
         files::create_private_directory(directory)?;
@@ -156,7 +140,7 @@ impl NodeDirectories<'_> {
     }
 
     /// Returns the `node.toml` of a node with default settings.
-    pub(super) fn node_toml(&self, node: &Peer, founds: bool) -> String {
+    pub(crate) fn node_toml(&self, node: &Peer, founds: bool) -> String {
         let &Self { settings, partition, peers, .. } = self;
         // On Linux, `[::]` accepts IPv4 clients too. It is not the default, because a machine may lack IPv6.
         let is_ipv6 = node.address.starts_with('[');
@@ -211,7 +195,7 @@ impl NodeDirectories<'_> {
 }
 
 /// Returns the address of a node, if only its own machine can reach it.
-pub(super) fn loopback_address(node: &Peer) -> Option<IpAddr> {
+pub(crate) fn loopback_address(node: &Peer) -> Option<IpAddr> {
     let (host, _port) = host_and_port(&node.address)?;
     if host.eq_ignore_ascii_case("localhost") {
         return Some(Ipv4Addr::LOCALHOST.into());
@@ -223,51 +207,11 @@ pub(super) fn loopback_address(node: &Peer) -> Option<IpAddr> {
 ///
 /// # Errors
 /// Fails when it cannot be written.
-pub(super) fn write_unit(directory: &Path) -> std::io::Result<()> {
+pub(crate) fn write_unit(directory: &Path) -> std::io::Result<()> {
     files::replace(&directory.join(systemd::UNIT_NAME), systemd::UNIT.as_bytes(), 0o644)
 }
 
 /// Returns `host:port`, with an IPv6 address in brackets.
-pub(super) fn with_port(host: &str, port: u16) -> String {
+pub(crate) fn with_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// Parses the name of a Region.
-///
-/// # Errors
-/// A sentence with an example.
-pub(super) fn region_name(value: &str) -> Result<RegionName, String> {
-    RegionName::parse(value).map_err(|_invalid| format!("`{value}` is not a Region name such as eu-west-1"))
-}
-
-/// Checks a host name or address. Returns an IPv6 address without brackets.
-///
-/// # Errors
-/// A sentence that says what is wrong.
-pub(super) fn host_name(host: &str) -> Result<String, String> {
-    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-    if bare.parse::<Ipv6Addr>().is_ok() {
-        return Ok(bare.to_owned());
-    }
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
-    if host.is_empty() || !host.chars().all(plain) {
-        return Err(format!("`{host}` is not a host name or address (ports are given by --grpc-port)"));
-    }
-    Ok(host.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_ipv6_address_may_have_brackets_but_no_port() {
-        assert_eq!(
-            [host_name("[fd00::1]"), host_name("fd00::1")],
-            [Ok("fd00::1".to_owned()), Ok("fd00::1".to_owned())]
-        );
-        for host in ["[fd00::1]:8720", "[example.net]", "example.net:8720", "[]"] {
-            host_name(host).unwrap_err();
-        }
-    }
 }
