@@ -178,7 +178,6 @@ const OWNERS: [(&str, &[&str]); 24] = [
             "kms-drill",
             "kms-kubernetes",
             "kms-proto",
-            "kms-setup",
             "kms-tls",
             "kms-node",
             "meridian",

@@ -177,7 +177,7 @@ impl Directory {
         if let Some(former) = &former {
             file.continue_from(former, &directory.host);
         }
-        let inherited = inherited::ask(client, members, &directory.node.region, base, note).await?;
+        let inherited = inherited::ask(client, members, &directory.node.region, note).await?;
         let (local, are_own) = (inherited.local.clone(), inherited.are_own);
         file.inherit(inherited, former.is_some(), &known.current(FileKind::Recipient));
         secrets::check_recipient(&file, &known, note)?;

@@ -1,9 +1,7 @@
 //! The settings that a new node takes over from the running ones.
 //!
-//! Operators edit `node.toml` on the machines, so the copies beside the cluster file may be out of date. A copy counts
-//! only for a node of an earlier version, which does not report its settings.
+//! Operators edit `node.toml` on the machines, so the copies beside the cluster file may be out of date.
 
-use super::node_file::NodeFile;
 use crate::Note;
 use futures::future::join_all;
 use kms_client::members::{Member, MemberList};
@@ -12,9 +10,7 @@ use kms_node::config::Setting;
 use kms_proto::cluster::v1::{ListSettingsRequest, NodeSetting};
 use kms_types::RegionName;
 use std::collections::BTreeSet;
-use std::path::Path;
 use toml::Value;
-use tonic::Code;
 
 /// Settings for a new node.
 #[derive(Debug)]
@@ -26,8 +22,7 @@ pub(super) struct Inherited {
     pub(super) are_own: bool,
 }
 
-/// Returns the settings of the Region's former node if it answers, and otherwise those of most Regions. `base` is the
-/// directory of the cluster file.
+/// Returns the settings of the Region's former node if it answers, and otherwise those of most Regions.
 ///
 /// # Errors
 /// Fails when no Region reports its settings.
@@ -35,12 +30,11 @@ pub(super) async fn ask(
     client: &Client,
     members: &MemberList,
     region: &RegionName,
-    base: &Path,
     note: Note,
 ) -> anyhow::Result<Inherited> {
     let is_source = |member: &&Member| member.standing == Standing::Present && member.reachable;
     let asked = members.members.iter().filter(is_source);
-    let answers = join_all(asked.map(|member| async move { (member, of(client, member, region, base).await) })).await;
+    let answers = join_all(asked.map(|member| async move { (member, of(client, member, region).await) })).await;
     let (mut sources, mut of_witnesses, mut local) = (Vec::new(), Vec::new(), Vec::new());
     for (member, answer) in answers {
         match answer {
@@ -73,26 +67,15 @@ pub(super) async fn ask(
 }
 
 /// Returns the settings of a member, for a node of the Region `target`, and those of its machine.
-async fn of(
-    client: &Client,
-    member: &Member,
-    target: &RegionName,
-    base: &Path,
-) -> anyhow::Result<(Vec<Setting>, Vec<Setting>)> {
+async fn of(client: &Client, member: &Member, target: &RegionName) -> anyhow::Result<(Vec<Setting>, Vec<Setting>)> {
     let region = client.known(&member.region)?;
     let mut service = client.members(&region)?;
     let answer = tokio::time::timeout(client.answer_timeout() / 2, service.list_settings(ListSettingsRequest {})).await;
+    let answer = answer?.map_err(|status| ClientError::from_status(&region, &status))?.into_inner();
     let parse_all = |settings: Vec<NodeSetting>| settings.into_iter().map(parse).collect::<anyhow::Result<Vec<_>>>();
-    let (mut settings, local) = match answer?.map(tonic::Response::into_inner) {
-        Ok(answer) => (parse_all(answer.settings)?, parse_all(answer.local)?),
-        Err(status) if status.code() == Code::Unimplemented => {
-            let copy = NodeFile::read(&base.join(region.as_str()))?;
-            let missing =
-                || anyhow::anyhow!("it runs an earlier version, and {} has no copy of its node.toml", base.display());
-            (copy.ok_or_else(missing)?.settings().export()?, Vec::new())
-        }
-        Err(status) => return Err(ClientError::from_status(&region, &status).into()),
-    };
+    let local = parse_all(answer.local)?;
+
+    let mut settings = parse_all(answer.settings)?;
     settings.retain(|setting: &Setting| Setting::is_passed_on(&setting.key));
     for setting in &mut settings {
         if let ("backup.directory", Value::String(folder)) = (setting.key.as_str(), &mut setting.value) {
