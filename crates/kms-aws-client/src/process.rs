@@ -55,8 +55,7 @@ impl Process {
             return Err(std::io::Error::other(status.to_string()));
         }
 
-        let mut text = Zeroizing::new(String::new());
-        kms_files::text_file::decode(&output, &mut text).map_err(std::io::Error::other)?;
+        let text = kms_files::text_file::decode(&output).map_err(std::io::Error::other)?;
         match serde_json::from_str(&text) {
             Ok(issued @ Issued { version: 1, .. }) => Ok(issued),
             Ok(_) | Err(_) => {

@@ -1,6 +1,7 @@
-//! Text files that people write, as their editors and shells save them: in UTF-8 with or without a byte-order mark, or
-//! in UTF-16, which Windows PowerShell writes. Every command and every configuration file is read here.
+//! Text files that people write: in UTF-8 with or without a byte-order mark, or in UTF-16 with one, as Windows PowerShell
+//! saves them. Every command and every configuration file is read here.
 
+use encoding_rs::{DecoderResult, UTF_8};
 use serde::de::DeserializeOwned;
 use std::fs::File;
 use std::io::Read as _;
@@ -34,9 +35,8 @@ pub enum TextFault {
 /// # Errors
 /// [`TextFault`], without the file's name.
 pub fn read(path: &Path) -> Result<String, TextFault> {
-    let mut text = String::new();
-    decode(&read_bytes(&File::open(path)?, FILE_BYTES_MAX)?, &mut text)?;
-    Ok(text)
+    let mut text = decode(&read_bytes(&File::open(path)?, FILE_BYTES_MAX)?)?;
+    Ok(std::mem::take(&mut text))
 }
 
 /// Reads a file of at most `limit` bytes, and leaves no copy of them behind.
@@ -55,39 +55,20 @@ pub fn read_bytes(file: &File, limit: usize) -> Result<Zeroizing<Vec<u8>>, TextF
     if bytes.len() > limit { Err(TextFault::TooLong { size: most + 1, limit }) } else { Ok(bytes) }
 }
 
-/// Decodes the bytes of a text file into an empty text. The text never grows while it is filled, so that no copy of a
-/// secret is left behind.
+/// Decodes the bytes of a text file, and leaves no copy of them behind. A byte-order mark selects the encoding, and is
+/// not part of the text.
 ///
 /// # Errors
 /// [`TextFault::Encoding`].
-pub fn decode(bytes: &[u8], text: &mut String) -> Result<(), TextFault> {
-    let from_utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16, text: &mut String| {
-        // Two bytes become three at most.
-        text.reserve_exact(bytes.len() / 2 * 3);
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        for symbol in char::decode_utf16(pairs.iter().copied().map(unit)) {
-            let Ok(symbol) = symbol else { return Err(TextFault::Encoding(line_at_end(text))) };
-            text.push(symbol);
-        }
-        if rest.is_empty() { Ok(()) } else { Err(TextFault::Encoding(line_at_end(text))) }
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => from_utf_16(rest, u16::from_le_bytes, text),
-        [0xfe, 0xff, rest @ ..] => from_utf_16(rest, u16::from_be_bytes, text),
-        // Without a mark: every format that is read here begins with an ASCII character, and none has a zero byte.
-        [1..=255, 0, ..] => from_utf_16(bytes, u16::from_le_bytes, text),
-        [0, 1..=255, ..] => from_utf_16(bytes, u16::from_be_bytes, text),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => match str::from_utf8(rest) {
-            Ok(valid) => {
-                text.reserve_exact(valid.len());
-                text.push_str(valid);
-                Ok(())
-            }
-            Err(error) => {
-                let before = rest.get(..error.valid_up_to()).unwrap_or_default();
-                Err(TextFault::Encoding(before.iter().filter(|byte| **byte == b'\n').count() + 1))
-            }
-        },
+pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, TextFault> {
+    let mut decoder = UTF_8.new_decoder();
+    // The decoder never grows the text, which would leave copies behind.
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len()).unwrap_or_default();
+    let mut text = Zeroizing::new(String::with_capacity(capacity));
+
+    match decoder.decode_to_string_without_replacement(bytes, &mut text, true) {
+        (DecoderResult::InputEmpty, _) => Ok(text),
+        (DecoderResult::Malformed(..) | DecoderResult::OutputFull, _) => Err(TextFault::Encoding(line_at_end(&text))),
     }
 }
 
@@ -139,13 +120,11 @@ mod tests {
     use super::*;
 
     fn decoded(bytes: &[u8]) -> Result<String, String> {
-        let mut text = String::new();
-        decode(bytes, &mut text).map(|()| text).map_err(|fault| fault.to_string())
+        decode(bytes).map(|text| text.to_string()).map_err(|fault| fault.to_string())
     }
 
-    fn utf_16(text: &str, mark: bool, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        let mark = mark.then_some(0xfeff);
-        mark.into_iter().chain(text.encode_utf16()).flat_map(bytes).collect()
+    fn utf_16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        format!("\u{feff}{text}").encode_utf16().flat_map(bytes).collect()
     }
 
     #[test]
@@ -154,9 +133,10 @@ mod tests {
         let marked = [&[0xef, 0xbb, 0xbf][..], text.as_bytes()].concat();
         assert_eq!(decoded(text.as_bytes()).unwrap(), text);
         assert_eq!(decoded(&marked).unwrap(), text);
-        for mark in [true, false] {
-            assert_eq!(decoded(&utf_16(text, mark, u16::to_le_bytes)).unwrap(), text, "little-endian, {mark}");
-            assert_eq!(decoded(&utf_16(text, mark, u16::to_be_bytes)).unwrap(), text, "big-endian, {mark}");
+        // Each character of the second text is longer in UTF-8 than in UTF-16.
+        for text in [text, &"鍵".repeat(1_000), ""] {
+            assert_eq!(decoded(&utf_16(text, u16::to_le_bytes)).unwrap(), text, "little-endian");
+            assert_eq!(decoded(&utf_16(text, u16::to_be_bytes)).unwrap(), text, "big-endian");
         }
         for short in ["", "a", "{}"] {
             assert_eq!(decoded(short.as_bytes()).unwrap(), short);
@@ -167,10 +147,11 @@ mod tests {
     fn other_encodings_are_refused_with_their_line() {
         let windows_1252 = b"a = 1\nb = \"M\xfcnchen\"\n";
         assert_eq!(decoded(windows_1252).unwrap_err(), "line 2 is not UTF-8 text; save the file as UTF-8");
-        let mut half = utf_16("a\nb", true, u16::to_le_bytes);
+        assert!(decoded(b"a\n\xc3").unwrap_err().starts_with("line 2 "), "cut off in a character");
+        let mut half = utf_16("a\nb", u16::to_le_bytes);
         half.push(0x62);
         assert!(decoded(&half).unwrap_err().starts_with("line 2 "));
-        let lone_surrogate = [utf_16("a\n\n", true, u16::to_le_bytes), vec![0x00, 0xd8, 0x62, 0x00]].concat();
+        let lone_surrogate = [utf_16("a\n\n", u16::to_le_bytes), vec![0x00, 0xd8, 0x62, 0x00]].concat();
         assert!(decoded(&lone_surrogate).unwrap_err().starts_with("line 3 "));
     }
 

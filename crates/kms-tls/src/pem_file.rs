@@ -27,9 +27,9 @@ pub struct PemError {
 #[derive(Debug, thiserror::Error)]
 enum PemFault {
     #[error(transparent)]
-    Text(#[from] TextFault),
-    #[error("it is binary (DER or PKCS #12), or has parts in different encodings; save it as PEM in UTF-8")]
-    Binary,
+    File(TextFault),
+    #[error("line {0} is not UTF-8 text; save the file as PEM in UTF-8, not as DER or PKCS #12")]
+    NotText(usize),
     #[error("line {0} belongs to a damaged or incomplete PEM section")]
     Damaged(usize),
     #[error("line {0} begins a section {1}; convert it to CERTIFICATE (openssl x509, or openssl pkcs7 -print_certs)")]
@@ -38,6 +38,15 @@ enum PemFault {
     Encrypted,
     #[error("it has no PEM section with one")]
     Missing,
+}
+
+impl From<TextFault> for PemFault {
+    fn from(fault: TextFault) -> Self {
+        match fault {
+            TextFault::Encoding(line) => Self::NotText(line),
+            TextFault::Io(_) | TextFault::TooLong { .. } => Self::File(fault),
+        }
+    }
 }
 
 /// One section, as the libraries expect it.
@@ -75,18 +84,8 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
 }
 
 fn read(path: &Path) -> Result<Zeroizing<String>, PemFault> {
-    decode(&text_file::read_bytes(&File::open(path).map_err(TextFault::Io)?, FILE_BYTES_MAX)?)
-}
-
-fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, PemFault> {
-    let mut text = Zeroizing::new(String::new());
-    if text_file::decode(bytes, &mut text).is_err() {
-        // Comments between the sections may have any encoding.
-        text = Zeroizing::new(String::from_utf8_lossy(bytes).into_owned());
-    }
-    // Bytes of UTF-8 after UTF-16 become other characters, and the reverse has zeros.
-    let is_mixed = bytes.contains(&0) && bytes.windows(DASHES.len()).any(|part| part == DASHES.as_bytes());
-    if is_mixed || text.contains('\0') { Err(PemFault::Binary) } else { Ok(text) }
+    let file = File::open(path).map_err(TextFault::Io)?;
+    Ok(text_file::decode(&text_file::read_bytes(&file, FILE_BYTES_MAX)?)?)
 }
 
 fn certificates_in(text: &str) -> Result<Certificates, PemFault> {
@@ -118,7 +117,13 @@ fn sections(text: &str) -> Result<Vec<Section>, PemFault> {
     let mut found = Vec::new();
     let mut open: Option<Section> = None;
     for (line, mut rest) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
+        // Such a line must not pass as a comment, because it may be part of a section in UTF-16.
+        if rest.contains('\0') {
+            return Err(PemFault::NotText(line));
+        }
+
         loop {
+            // Each of several joined files may begin with a byte-order mark.
             rest = rest.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
             if let Some(mut section) = open.take() {
                 let (body, boundary) = rest.split_at(rest.find(DASHES).unwrap_or(rest.len()));
@@ -155,7 +160,9 @@ mod tests {
     }
 
     fn read_from(bytes: &[u8]) -> Result<Vec<u8>, String> {
-        let found = decode(bytes).and_then(|text| certificates_in(&text)).map_err(|fault| fault.to_string())?;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, bytes).unwrap();
+        let found = certificates(file.path()).map_err(|error| error.fault.to_string())?;
         Ok(found.der.iter().flat_map(|der| der.to_vec()).collect())
     }
 
@@ -180,7 +187,6 @@ mod tests {
             assert_eq!(read_from(text.as_bytes()).unwrap(), [1, 2, 3, 4, 5, 6], "{text}");
             assert_eq!(read_from(&utf_16(&text)).unwrap(), [1, 2, 3, 4, 5, 6], "{text}");
         }
-        assert_eq!(read_from(&[b"M\xfcnchen\n", one.as_bytes()].concat()).unwrap(), [1, 2, 3]);
     }
 
     #[test]
@@ -198,10 +204,16 @@ mod tests {
             let fault = read_from(format!("{good}{second}").as_bytes()).unwrap_err();
             assert!(fault.starts_with(expected), "{second}: {fault}");
         }
-        let (plain, wide) = (format!("{good}\n").into_bytes(), utf_16(&good));
-        for mixed in [[&plain[..], &wide].concat(), [&wide[..], &plain].concat(), [&wide[..], good.as_bytes()].concat()]
-        {
-            assert!(read_from(&mixed).unwrap_err().contains("different encodings"));
+    }
+
+    #[test]
+    fn bytes_that_are_no_text_are_refused_with_their_line() {
+        let good = section("CERTIFICATE", "AQID");
+        let wide = utf_16(&good);
+        let der = b"\x30\x82\x01\x0a";
+        for appended in [&b"M\xfcnchen\n"[..], der, &wide, &wide[2..]] {
+            let fault = read_from(&[good.as_bytes(), appended].concat()).unwrap_err();
+            assert!(fault.starts_with("line 4 is not UTF-8 text; save the file as PEM"), "{fault}");
         }
     }
 

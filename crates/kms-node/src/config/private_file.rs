@@ -11,12 +11,10 @@ use zeroize::Zeroizing;
 /// Largest file with secrets, about ten thousand principals.
 const FILE_BYTES_MAX: usize = 4 << 20;
 
-/// Reads a small text file that holds a secret, in any encoding that editors write.
+/// Reads a small text file that holds a secret.
 pub fn read_private_text(path: &Path) -> Result<Zeroizing<String>, Problem> {
     let bytes = read_private_file(path)?;
-    let mut text = Zeroizing::new(String::new());
-    text_file::decode(&bytes, &mut text).map_err(|fault| Problem::new("file", fault.to_string()))?;
-    Ok(text)
+    text_file::decode(&bytes).map_err(|fault| Problem::new("file", fault.to_string()))
 }
 
 /// Reads a small file that holds a secret; refuses one that other accounts may touch. Links are followed.

@@ -3,6 +3,7 @@
 //! The files are read directly, so that a check also works where systemd does not run yet.
 
 use super::environment::unit_directories;
+use kms_files::text_file;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -33,12 +34,12 @@ impl ServiceUnit {
     /// Returns the installed unit if it starts the node with this node.toml.
     pub(super) fn that_runs(config: &Path) -> Option<Self> {
         let directories = unit_directories();
-        let main = directories.iter().find_map(|directory| std::fs::read_to_string(directory.join(NAME)).ok())?;
+        let main = directories.iter().find_map(|directory| text_file::read(&directory.join(NAME)).ok())?;
         // Drop-ins apply in the order of their names. For equal names, the first directory takes precedence.
         let entries = directories.iter().rev().flat_map(|it| std::fs::read_dir(it.join(format!("{NAME}.d"))));
         let drop_ins: BTreeMap<_, _> = entries.flatten().flatten().map(|it| (it.file_name(), it.path())).collect();
         let drop_ins = drop_ins.values().filter(|path| path.extension().is_some_and(|kind| kind == "conf"));
-        let unit = Self::parse([main].into_iter().chain(drop_ins.flat_map(std::fs::read_to_string)));
+        let unit = Self::parse([main].into_iter().chain(drop_ins.flat_map(|path| text_file::read(path))));
         let config = config.canonicalize().ok()?;
         let is_config =
             |word: &str| word.starts_with('/') && Path::new(word).canonicalize().is_ok_and(|it| it == config);
@@ -51,7 +52,7 @@ impl ServiceUnit {
         for text in files {
             let mut is_service = false;
             for line in text.replace("\r\n", "\n").replace('\r', "\n").replace("\\\n", " ").lines() {
-                let line = line.trim_start_matches('\u{feff}').trim();
+                let line = line.trim();
                 if line.starts_with('[') {
                     is_service = line == "[Service]";
                 } else if let Some((key, value)) = line.split_once('=').filter(|_| is_service) {

@@ -87,9 +87,7 @@ async fn get(tls: &TlsConnector, url: &str) -> anyhow::Result<String> {
             let size = bytes.len();
             ensure!(size <= BODY_BYTES_MAX, "the answer has {size} bytes or more, and the limit is {BODY_BYTES_MAX}");
         }
-        let mut text = String::new();
-        kms_files::text_file::decode(&bytes, &mut text)?;
-        Ok(text)
+        Ok(kms_files::text_file::decode(&bytes)?.to_string())
     };
     // The exchange reports an error of the connection too.
     let driving = async {
