@@ -6,23 +6,18 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
 use kms_client::{Client, ClientError, ErrorKind};
+use kms_http::HttpClient;
 use kms_proto::cluster::v1::PollRequest;
 use kms_types::{RegionName, with_causes};
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -45,9 +40,7 @@ pub struct Endpoint {
     pub url: String,
     /// The value of the header `Host`.
     authority: String,
-    host: String,
-    port: u16,
-    tls: Option<Arc<ClientConfig>>,
+    tls: Arc<ClientConfig>,
     agent: String,
     /// What signs its calls.
     pub credentials: Option<Credentials>,
@@ -57,7 +50,7 @@ pub struct Endpoint {
 #[derive(Debug)]
 pub struct Caller<'a> {
     pub(crate) endpoint: &'a Endpoint,
-    pub(crate) connection: Option<SendRequest<Full<Bytes>>>,
+    pub(crate) http: HttpClient,
 }
 
 /// Returns the URL that the settings name for a Region, or the one that it reports. An old version reports an empty one.
@@ -104,18 +97,14 @@ impl Endpoint {
             ClientError::new(ErrorKind::InvalidArgument, text)
         };
         let uri = url.parse::<Uri>().ok().filter(|uri| uri.path() == "/" && !url.contains('@')).ok_or_else(wrong)?;
-        let (authority, (tls, usual_port)) = match (uri.authority(), uri.scheme_str()) {
-            (Some(authority), Some("https")) => (authority, (Some(Arc::clone(tls)), 443)),
-            (Some(authority), Some("http")) => (authority, (None, 80)),
-            _ => return Err(wrong()),
+        let (Some("http" | "https"), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
+            return Err(wrong());
         };
         Ok(Self {
             region: region.clone(),
             authority: authority.to_string(),
-            host: without_brackets(authority.host()).to_owned(),
-            port: authority.port_u16().unwrap_or(usual_port),
             url,
-            tls,
+            tls: Arc::clone(tls),
             agent: agent.to_owned(),
             credentials: None,
         })
@@ -127,24 +116,16 @@ impl Endpoint {
     }
 
     /// Returns a caller, which connects with its first call.
-    pub const fn caller(&self) -> Caller<'_> {
-        Caller { endpoint: self, connection: None }
+    pub fn caller(&self) -> Caller<'_> {
+        Caller { endpoint: self, http: HttpClient::new(Some(Arc::clone(&self.tls))) }
     }
 
     fn error(&self, reason: impl std::fmt::Display) -> String {
         format!("the AWS API of {} at {} {reason}", self.region, self.url)
     }
 
-    async fn dial(&self) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-        let socket = TcpStream::connect((self.host.as_str(), self.port)).await?;
-        socket.set_nodelay(true)?;
-        let Some(tls) = &self.tls else { return speak_http(socket).await };
-        let name = ServerName::try_from(self.host.clone())?;
-        speak_http(TlsConnector::from(Arc::clone(tls)).connect(name, socket).await?).await
-    }
-
-    fn request(&self, call: Call<'_>, signed: Option<&Credentials>) -> anyhow::Result<Request<Full<Bytes>>> {
-        let request = Request::post("/")
+    fn request(&self, call: Call<'_>, signed: Option<&Credentials>) -> anyhow::Result<Request<Bytes>> {
+        let request = Request::post(&self.url)
             .header("host", &self.authority)
             .header("user-agent", &self.agent)
             .header("x-amz-date", amz_date(jiff::Timestamp::now()));
@@ -182,17 +163,8 @@ impl Endpoint {
             let signature = signer.authorization(request.headers(), request.body()).unwrap_or_default();
             request.headers_mut().insert("authorization", signature.try_into()?);
         }
-        Ok(request.map(Full::new))
+        Ok(request)
     }
-}
-
-async fn speak_http(
-    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-) -> anyhow::Result<SendRequest<Full<Bytes>>> {
-    let (sender, connection) = handshake(TokioIo::new(socket)).await?;
-    // An error of the connection is also the error of its next request.
-    drop(tokio::spawn(connection));
-    Ok(sender)
 }
 
 impl Caller<'_> {
@@ -237,27 +209,18 @@ impl Caller<'_> {
     ) -> Result<(StatusCode, Value), String> {
         let endpoint = self.endpoint;
         let exchange = async {
-            let mut kept = self.connection.take();
-            // A server may close an idle connection, which is no failed call.
-            let is_open = match &mut kept {
-                Some(connection) => connection.ready().await.is_ok(),
-                None => false,
-            };
-            let mut connection = match kept.filter(|_| is_open) {
-                Some(connection) => connection,
-                None => endpoint.dial().await?,
-            };
-            let request = endpoint.request(call, credentials)?;
-            let (head, body) = connection.send_request(request).await?.into_parts();
-            let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(anyhow::Error::from_boxed)?;
-            self.connection = Some(connection);
-            anyhow::Ok((head.status, serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))
+            let answer = self.http.exchange(endpoint.request(call, credentials)?, ANSWER_BYTES_MAX).await?;
+            anyhow::Ok((answer.status(), serde_json::from_slice(answer.body()).unwrap_or_default()))
         };
-        match tokio::time::timeout(ANSWER_TIMEOUT, Box::pin(exchange)).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(endpoint.error(format_args!("does not answer: {}", with_causes(error.as_ref())))),
-            Err(_elapsed) => Err(endpoint.error("did not answer in time")),
-        }
+        let failure = match tokio::time::timeout(ANSWER_TIMEOUT, Box::pin(exchange)).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(error)) => endpoint.error(format_args!("does not answer: {}", with_causes(error.as_ref()))),
+            Err(_elapsed) => endpoint.error("did not answer in time"),
+        };
+
+        // Idle connections may lead to the same failed machine.
+        *self = endpoint.caller();
+        Err(failure)
     }
 }
 
@@ -277,9 +240,9 @@ mod tests {
     #[test]
     fn an_endpoint_is_a_url_without_a_path_or_a_password() {
         let (region, tls) = (RegionName::parse("eu-west-1").unwrap(), trusting(&[]).unwrap());
-        let parsed = |url: &str| Endpoint::new(&region, url.to_owned(), &tls, "").ok().map(|it| (it.host, it.port));
-        assert_eq!(parsed("https://kms.example.net/"), Some(("kms.example.net".to_owned(), 443)));
-        assert_eq!(parsed("http://[::1]:8710"), Some(("::1".to_owned(), 8710)));
+        let parsed = |url: &str| Endpoint::new(&region, url.to_owned(), &tls, "").ok().map(|it| it.authority);
+        assert_eq!(parsed("https://kms.example.net/"), Some("kms.example.net".to_owned()));
+        assert_eq!(parsed("http://[::1]:8710"), Some("[::1]:8710".to_owned()));
         for wrong in ["kms.example.net", "ftp://a", "https://a/kms", "https://user:secret@a", "https://"] {
             assert_eq!(parsed(wrong), None, "{wrong}");
         }

@@ -2,12 +2,10 @@
 
 use crate::endpoint::{Call, Caller, Endpoint, trusting, url_of};
 use crate::{ApiSettings, Credentials};
-use bytes::Bytes;
 use http::StatusCode;
-use http_body_util::Full;
-use hyper::client::conn::http1::SendRequest;
 use kms_client::keys::sync::KmsApi;
 use kms_client::{Client, ClientError, ErrorKind};
+use kms_http::HttpClient;
 use kms_types::RegionName;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -33,7 +31,7 @@ pub struct RegionApis {
 #[derive(Debug)]
 struct Pool {
     endpoint: Endpoint,
-    idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
+    http: HttpClient,
 }
 
 impl RegionApis {
@@ -61,7 +59,8 @@ impl RegionApis {
                 continue;
             }
             endpoint.credentials.clone_from(&settings.credentials);
-            apis.pools.insert(region.clone(), Pool { endpoint, idle: Mutex::default() });
+            let http = endpoint.caller().http;
+            apis.pools.insert(region.clone(), Pool { endpoint, http });
         }
 
         if apis.pools.is_empty() {
@@ -121,20 +120,18 @@ impl RegionApis {
 impl Pool {
     /// Makes a call, and repeats it while it is throttled.
     async fn exchange(&self, call: Call<'_>) -> kms_client::Result<(StatusCode, Value)> {
-        let Self { endpoint, idle } = self;
-        let mut caller = Caller { endpoint, connection: idle.lock().pop() };
+        let Self { endpoint, http } = self;
+        let mut caller = Caller { endpoint, http: http.clone() };
 
         let mut pauses = THROTTLING_PAUSES_MS.into_iter();
-        let answered = loop {
+        loop {
             let (status, answer) = caller.exchange(call, endpoint.credentials.as_ref()).await.map_err(unavailable)?;
             let is_throttled = answer["__type"] == THROTTLED || answer["Error"]["Code"] == "Throttling";
             match pauses.next() {
                 Some(pause) if is_throttled => tokio::time::sleep(Duration::from_millis(pause)).await,
-                Some(_) | None => break (status, answer),
+                Some(_) | None => return Ok((status, answer)),
             }
-        };
-        idle.lock().extend(caller.connection);
-        Ok(answered)
+        }
     }
 }
 

@@ -1,12 +1,13 @@
 //! Signed calls of the KMS and STS APIs, to the front door or the nodes of a development cluster.
 
-use crate::http_client::Http;
+use crate::http_client::{self, RESPONSE_BYTES_MAX};
 use crate::runtime_file::RuntimeFile;
 use crate::supervisor::Route;
 use anyhow::Context as _;
 use bytes::Bytes;
 use http::{Request, request};
 use kms_aws_client::signature::{Signer, amz_date};
+use kms_http::HttpClient;
 use kms_types::RegionName;
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -20,7 +21,7 @@ struct Credentials {
 
 /// A caller of all Regions. Its calls have no deadline of their own.
 pub(crate) struct Api {
-    http: Http,
+    http: HttpClient,
     /// URL of the front door.
     url: String,
     /// The nodes that are called in place of the front door.
@@ -46,7 +47,7 @@ impl Api {
         let principal = cluster.first_principal()?;
         let secret_access_key = Zeroizing::new(principal.secret_key.expose().to_owned());
         let credentials = Credentials { access_key_id: principal.access_key, secret_access_key, session_token: None };
-        let http = Http::new(cluster.has_tls().then_some(&cluster.ca))?;
+        let http = http_client::trusting(cluster.has_tls().then_some(&cluster.ca))?;
         Ok(Self { http, url: cluster.front_door.clone(), nodes: Vec::new(), user_agent, credentials })
     }
 
@@ -121,7 +122,7 @@ impl Api {
         }
         let signed = signer.authorization(request.headers(), request.body()).context("a header is missing")?;
         request.headers_mut().insert("authorization", signed.try_into()?);
-        let (head, body) = self.http.exchange(request).await?.into_parts();
+        let (head, body) = self.http.exchange(request, RESPONSE_BYTES_MAX).await?.into_parts();
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         if head.status.is_success() {
             return Ok(answer);

@@ -12,7 +12,7 @@ mod hints;
 
 use super::chaos_socket::Call;
 use super::gates::Gate;
-use super::http_client::Http;
+use super::http_client::{self, RESPONSE_BYTES_MAX};
 use super::record::{Leg, aws};
 use super::supervisor::{ProcessState, Route};
 use super::traffic::{Effect, SILENCE_MAX, Traffic};
@@ -26,6 +26,7 @@ use http::{Request, Response, Uri, Version};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::{Body as _, Incoming};
 use kms_aws::WireError;
+use kms_http::HttpClient;
 use kms_http::{HeaderNames, Socket};
 use kms_node::listen::{Guarded, ListenerLimits, Timeouts, Usage};
 use kms_service::RequestId;
@@ -96,7 +97,7 @@ enum Door {
 pub(crate) struct Routes {
     regions: watch::Receiver<Vec<Route>>,
     traffic: Arc<Traffic>,
-    client: Http,
+    client: HttpClient,
     tls: Option<Arc<ServerConfig>>,
     pub(crate) hints: Hints,
     /// The agent to which the front door sends its calls.
@@ -122,7 +123,7 @@ impl Doors {
         let routes = Routes {
             regions,
             traffic,
-            client: Http::new(tls.map(|tls| tls.authority))?,
+            client: http_client::trusting(tls.map(|tls| tls.authority))?,
             tls: tls.map(|tls| kms_tls::api_server_config(tls.certificate, tls.key, None)).transpose()?,
             hints: Hints::new(note, tls.is_some()),
             agent: OnceLock::new(),
@@ -321,7 +322,7 @@ impl Routes {
             return Some(refusal(head, WireError::MalformedHttpRequest));
         };
 
-        let response = self.client.exchange(Request::from_parts(readdressed, body));
+        let response = self.client.exchange(Request::from_parts(readdressed, body), RESPONSE_BYTES_MAX);
         timeout(SILENCE_MAX, response).await.ok()?.ok()
     }
 

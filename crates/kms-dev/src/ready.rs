@@ -2,23 +2,23 @@
 
 use crate::runtime_file::RuntimeFile;
 use anyhow::Context as _;
+use bytes::Bytes;
+use http::{Request, Response};
 use kms_client::Client;
+use kms_http::HttpClient;
 use kms_node::node::SEED_STEP;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 /// Time between two questions; short because it adds to the start of a development cluster.
 const INTERVAL: Duration = Duration::from_millis(15);
 /// Longest wait for one answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Most bytes that are read of one.
-const ANSWER_BYTES_MAX: u64 = 16 << 10;
+/// Longest answer.
+const ANSWER_BYTES_MAX: usize = 16 << 10;
 /// Longest wait until a cluster without faults works.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -30,12 +30,12 @@ pub(crate) async fn wait_ready(operations: SocketAddr, deadline: Duration) -> bo
 
 /// Like [`wait_ready`], but a node that only waits for the seed counts too.
 pub(crate) async fn wait_started(operations: SocketAddr, deadline: Duration) -> bool {
-    wait_for(operations, deadline, |answer| is_up(answer) || answer.contains(SEED_STEP)).await
+    wait_for(operations, deadline, |answer| is_up(answer) || answer.body().contains(SEED_STEP)).await
 }
 
 /// Asks `/readyz` once.
 pub(crate) async fn is_ready(operations: SocketAddr) -> bool {
-    is_ok(&answer(operations).await)
+    answer(operations).await.is_some_and(|answer| answer.status().is_success())
 }
 
 /// Waits until these Regions are ready, and each of them reaches a leader.
@@ -59,9 +59,9 @@ pub(crate) async fn wait_working(cluster: &RuntimeFile, regions: &[(RegionName, 
     Ok(())
 }
 
-async fn wait_for(operations: SocketAddr, deadline: Duration, is_enough: fn(&str) -> bool) -> bool {
+async fn wait_for(operations: SocketAddr, deadline: Duration, is_enough: fn(&Response<String>) -> bool) -> bool {
     let asking = async {
-        while !is_enough(&answer(operations).await) {
+        while !answer(operations).await.as_ref().is_some_and(is_enough) {
             sleep(INTERVAL).await;
         }
     };
@@ -69,22 +69,12 @@ async fn wait_for(operations: SocketAddr, deadline: Duration, is_enough: fn(&str
 }
 
 /// A stale Region needs a running cluster for its restore or for `region stop-waiting`, which only its finding names.
-fn is_up(answer: &str) -> bool {
-    is_ok(answer) || answer.contains("meridian region stop-waiting")
+fn is_up(answer: &Response<String>) -> bool {
+    answer.status().is_success() || answer.body().contains("meridian region stop-waiting")
 }
 
-fn is_ok(answer: &str) -> bool {
-    answer.starts_with("HTTP/1.1 200")
-}
-
-/// Returns the whole answer; it is empty if there is none.
-async fn answer(operations: SocketAddr) -> String {
-    let asking = async {
-        let mut socket = TcpStream::connect(operations).await?;
-        socket.write_all(b"GET /readyz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").await?;
-        let mut answer = Vec::new();
-        socket.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-        io::Result::Ok(String::from_utf8_lossy(&answer).into_owned())
-    };
-    timeout(ANSWER_TIMEOUT, asking).await.ok().and_then(Result::ok).unwrap_or_default()
+async fn answer(operations: SocketAddr) -> Option<Response<String>> {
+    let request = Request::get(format!("http://{operations}/readyz")).body(Bytes::new()).ok()?;
+    let answer = timeout(ANSWER_TIMEOUT, HttpClient::new(None).exchange(request, ANSWER_BYTES_MAX)).await.ok()?.ok()?;
+    Some(answer.map(|body| String::from_utf8_lossy(&body).into_owned()))
 }

@@ -7,10 +7,9 @@ use anyhow::{anyhow, ensure};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::Uri;
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::client::legacy::{self, Client};
-use hyper_util::rt::TokioExecutor;
+use http::{Request, Uri};
+use http_body_util::BodyExt as _;
+use kms_http::{HttpClient, HttpError};
 use std::fmt;
 use std::process::Stdio;
 use std::time::Duration;
@@ -70,7 +69,7 @@ impl Probe {
         let outcome = outcome.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", in_words(limit))));
         let error = outcome.err()?;
 
-        let is_refused = error.downcast_ref::<legacy::Error>().is_some_and(legacy::Error::is_connect);
+        let is_refused = error.downcast_ref::<HttpError>().is_some_and(HttpError::is_connect);
         let has_connected = matches!(self, Self::Url(_)) && !is_refused;
         Some(Failure { cause: error.root_cause().to_string(), has_connected })
     }
@@ -94,8 +93,7 @@ impl fmt::Display for Probe {
 
 async fn get(url: &Uri) -> anyhow::Result<()> {
     // A new connection each time, because a server may close an idle one just when it is used.
-    let client = Client::builder(TokioExecutor::new()).build_http::<Full<Bytes>>();
-    let mut answer = client.get(url.clone()).await?;
+    let mut answer = HttpClient::new(None).send(Request::get(url).body(Bytes::new())?).await?;
 
     while let Some(frame) = answer.frame().await {
         frame?;

@@ -5,17 +5,15 @@ use crate::exit::Failure;
 use crate::output;
 use bytes::Bytes;
 use clap::Args;
-use http::{Request, StatusCode, header};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::rt::TokioIo;
+use http::{Request, StatusCode};
 use kms_dev::ports::{default_base, loopback};
 use kms_dev::runtime_file;
+use kms_http::HttpClient;
 use kms_node::config::{Variables, Written};
 use kms_setup::node_directory::DEFAULTS;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::net::TcpStream;
 
 /// Longest answer. The status of an agent has a few hundred bytes for each use.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -89,12 +87,7 @@ fn reachable(address: SocketAddr) -> SocketAddr {
 }
 
 pub(super) async fn get(address: SocketAddr, path: &str) -> anyhow::Result<(StatusCode, String)> {
-    let socket = TokioIo::new(TcpStream::connect(address).await?);
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
-    // Ends with the runtime. The request reports an error of the connection too.
-    drop(tokio::spawn(connection));
-    let request = Request::get(path).header(header::HOST, address.to_string()).body(Full::<Bytes>::default())?;
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(anyhow::Error::from_boxed)?;
-    Ok((head.status, String::from_utf8_lossy(&body.to_bytes()).trim_end().to_owned()))
+    let request = Request::get(format!("http://{address}{path}")).body(Bytes::new())?;
+    let answer = HttpClient::new(None).exchange(request, ANSWER_BYTES_MAX).await?;
+    Ok((answer.status(), String::from_utf8_lossy(answer.body()).trim_end().to_owned()))
 }

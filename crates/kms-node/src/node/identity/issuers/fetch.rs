@@ -4,17 +4,15 @@
 use crate::config::KeyFetch;
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
-use http::header::{ACCEPT, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT};
+use http::header::{ACCEPT, CONTENT_LENGTH, TRANSFER_ENCODING, USER_AGENT};
 use http::{Request, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Full};
-use hyper_util::rt::TokioIo;
-use rustls::pki_types::ServerName;
+use http_body_util::BodyExt as _;
+use kms_http::HttpClient;
+use rustls::ClientConfig;
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpStream, lookup_host};
 use tokio::task::spawn_blocking;
-use tokio_rustls::TlsConnector;
 
 /// Longest answer, in bytes. A key with its certificate has about 2 KiB.
 const BODY_BYTES_MAX: usize = 512 << 10;
@@ -35,8 +33,7 @@ struct Discovery {
 pub(super) async fn key_set(issuer: &str, source: &KeyFetch) -> anyhow::Result<String> {
     let fetching = async {
         let authorities = source.authorities.clone();
-        let tls =
-            TlsConnector::from(Arc::new(spawn_blocking(move || kms_tls::web_client_config(&authorities)).await??));
+        let tls = Arc::new(spawn_blocking(move || kms_tls::web_client_config(&authorities)).await??);
         let url = match &source.keys_url {
             Some(url) => url.clone(),
             None => discover(&tls, issuer).await?,
@@ -46,7 +43,7 @@ pub(super) async fn key_set(issuer: &str, source: &KeyFetch) -> anyhow::Result<S
     tokio::time::timeout(DEADLINE, fetching).await.with_context(|| format!("no answer within {DEADLINE:?}"))?
 }
 
-async fn discover(tls: &TlsConnector, issuer: &str) -> anyhow::Result<String> {
+async fn discover(tls: &Arc<ClientConfig>, issuer: &str) -> anyhow::Result<String> {
     let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let body = get(tls, &url).await.with_context(|| url.clone())?;
     let found: Discovery =
@@ -60,42 +57,29 @@ async fn discover(tls: &TlsConnector, issuer: &str) -> anyhow::Result<String> {
     Ok(found.jwks_uri)
 }
 
-async fn get(tls: &TlsConnector, url: &str) -> anyhow::Result<String> {
+async fn get(tls: &Arc<ClientConfig>, url: &str) -> anyhow::Result<String> {
     let url: Uri = url.parse()?;
-    let authority = url.authority().filter(|_| url.scheme_str() == Some("https")).context("only https is allowed")?;
-    let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-    let addresses = lookup_host((host, authority.port_u16().unwrap_or(443))).await?;
-    let socket = kms_tls::first_to_answer(addresses, TcpStream::connect).await?;
-    let stream = tls.connect(ServerName::try_from(host.to_owned())?, socket).await?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let request = Request::get(url.path_and_query().map_or("/", |path| path.as_str()))
-        .header(HOST, authority.as_str())
+    ensure!(url.scheme_str() == Some("https"), "only https is allowed");
+    let request = Request::get(url)
         .header(ACCEPT, "application/json, application/jwk-set+json")
         .header(USER_AGENT, "meridian")
-        .body(Full::<Bytes>::default())?;
-    let exchange = async {
-        let response = sender.send_request(request).await?;
-        ensure!(response.status() == StatusCode::OK, "the answer has the status {}", response.status());
-        let has_length = [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| response.headers().contains_key(name));
-        let (mut body, mut bytes) = (response.into_body(), Vec::new());
-        while let Some(frame) = body.frame().await {
-            // Small servers end such an answer without TLS's closing alert. A truncated one is not valid JSON.
-            if frame.is_err() && !has_length {
-                break;
-            }
-            bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
-            let size = bytes.len();
-            ensure!(size <= BODY_BYTES_MAX, "the answer has {size} bytes or more, and the limit is {BODY_BYTES_MAX}");
+        .body(Bytes::new())?;
+
+    // A new connection each time, because a server may close an idle one just when it is used.
+    let response = HttpClient::new(Some(Arc::clone(tls))).send(request).await?;
+    ensure!(response.status() == StatusCode::OK, "the answer has the status {}", response.status());
+
+    let has_length = [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| response.headers().contains_key(name));
+    let mut body = response.into_body();
+    let mut bytes = Vec::new();
+    while let Some(frame) = body.frame().await {
+        // Small servers end such an answer without TLS's closing alert. A truncated one is not valid JSON.
+        if frame.is_err() && !has_length {
+            break;
         }
-        Ok(kms_files::text_file::decode(&bytes)?.to_string())
-    };
-    // The exchange reports an error of the connection too.
-    let driving = async {
-        drop(connection.await);
-        std::future::pending().await
-    };
-    tokio::select! {
-        outcome = exchange => outcome,
-        never = driving => never,
+        bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+        let size = bytes.len();
+        ensure!(size <= BODY_BYTES_MAX, "the answer has {size} bytes or more, and the limit is {BODY_BYTES_MAX}");
     }
+    Ok(kms_files::text_file::decode(&bytes)?.to_string())
 }
