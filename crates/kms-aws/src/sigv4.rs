@@ -13,6 +13,7 @@ mod time;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub(crate) use query::encode as percent_encoded;
 pub(crate) use signing_key::SigningKeys;
 pub(crate) use time::AmzDate;
 

@@ -1,6 +1,6 @@
 //! Writes the structures of IAM's API model.
 
-use crate::sigv4::AmzDate;
+use crate::sigv4::{AmzDate, percent_encoded};
 use crate::sts::xml::Elements;
 use kms_service::{AccessKeyEntry, AccountDirectory, Entity, EntityKind, PolicyEntry, PolicyRef, PolicyUsage};
 use kms_types::Timestamp;
@@ -108,8 +108,7 @@ pub(super) fn access_key(out: &mut Elements, key: &AccessKeyEntry) {
 /// Writes a policy document, percent-encoded by RFC 3986. Some clients decode `+` as a space and others do not, so
 /// neither character appears as it is.
 pub(super) fn document(out: &mut Elements, name: &str, text: &str) {
-    let encoded: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
-    out.text(name, &encoded.replace('+', "%20").replace('*', "%2A"));
+    out.text(name, &percent_encoded(text.as_bytes()));
 }
 
 fn description(out: &mut Elements, text: &str) {

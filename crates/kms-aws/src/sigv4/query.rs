@@ -1,6 +1,10 @@
 //! Query strings: percent-decoding and the order of the canonical request.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use std::borrow::Cow;
+
+/// All but the unreserved characters of RFC 3986 §2.3.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// The decoded parameters of a query string, in their order.
 #[derive(Debug, Default)]
@@ -55,48 +59,12 @@ impl<'a> Query<'a> {
 
 /// Decodes `%XX`. All other characters are literal, including `+`.
 fn decode(text: &str) -> Cow<'_, [u8]> {
-    if !text.contains('%') {
-        return Cow::Borrowed(text.as_bytes());
-    }
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let [first, tail @ ..] = rest {
-        if let (b'%', [high, low, after @ ..]) = (*first, tail)
-            && let (Some(high), Some(low)) = (hex_value(*high), hex_value(*low))
-        {
-            out.push(high << 4 | low);
-            rest = after;
-            continue;
-        }
-        out.push(*first);
-        rest = tail;
-    }
-    Cow::Owned(out)
+    percent_decode_str(text).into()
 }
 
-fn hex_value(digit: u8) -> Option<u8> {
-    match digit {
-        b'0'..=b'9' => Some(digit - b'0'),
-        b'a'..=b'f' => Some(digit - b'a' + 10),
-        b'A'..=b'F' => Some(digit - b'A' + 10),
-        _ => None,
-    }
-}
-
-/// Percent-encodes all but the unreserved characters of RFC 3986 §2.3, with upper-case digits.
-fn encode(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let mut out = String::with_capacity(bytes.len());
-    for &byte in bytes {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
-            out.push(char::from(byte));
-        } else {
-            out.push('%');
-            out.push(char::from(DIGITS[usize::from(byte >> 4)]));
-            out.push(char::from(DIGITS[usize::from(byte & 15)]));
-        }
-    }
-    out
+/// Percent-encodes by RFC 3986, with upper-case digits.
+pub(crate) fn encode(bytes: &[u8]) -> String {
+    percent_encode(bytes, ENCODED).to_string()
 }
 
 #[cfg(test)]
@@ -112,6 +80,15 @@ mod tests {
         check("a=%2f&a=%2F&%zz=%4", "%25zz=%254&a=%2F&a=%2F");
         check("Sig=1&a=b+c", "a=b%2Bc");
         check("", "");
+    }
+
+    #[test]
+    fn only_the_unreserved_characters_stay_as_they_are() {
+        for byte in 0..=u8::MAX {
+            let is_unreserved = byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+            let expected = if is_unreserved { char::from(byte).to_string() } else { format!("%{byte:02X}") };
+            assert_eq!(Query::parse(&format!("a=%{byte:02x}")).canonical("Sig"), format!("a={expected}"));
+        }
     }
 
     #[test]
