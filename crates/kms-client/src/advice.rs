@@ -66,8 +66,8 @@ fn command_in<'a>(before: &str, rest: &'a str) -> Option<&'a str> {
 
 /// Quotes a word for a shell, unless that is unnecessary.
 pub fn quoted(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=@,+".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+    // NUL is the only reason for an error.
+    shlex::Quoter::new().allow_nul(true).quote(word).unwrap_or_default().into_owned()
 }
 
 #[cfg(test)]
@@ -99,6 +99,6 @@ mod tests {
 
     #[test]
     fn a_path_stays_one_word() {
-        assert_eq!(advice("/Zoë's; $(x)").complete("meridian status"), r"meridian status --cluster '/Zoë'\''s; $(x)'");
+        assert_eq!(advice("/Zoë's; $(x)").complete("meridian status"), r#"meridian status --cluster "/Zoë's; "'$(x)'"#);
     }
 }

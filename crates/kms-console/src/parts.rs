@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn texts_stay_text_in_markup_commands_and_links() {
         assert_eq!(Prose::of("<b> `<i>`").to_string(), "&#60;b&#62; <code>&#60;i&#62;</code>");
-        assert_eq!(Command::of(["keys", "a'; $(b)", ""].into_iter()).line, r"meridian keys 'a'\''; $(b)' ''");
+        assert_eq!(Command::of(["keys", "a'; $(b)", ""].into_iter()).line, r#"meridian keys "a'; "'$(b)' ''"#);
         assert_eq!(link("keys", &[("tag", "a&b=\"c"), ("state", "")]), "keys?tag=a%26b%3D%22c");
     }
 }

@@ -10,6 +10,7 @@ use crate::exit::{ExitOfProgram, Failure};
 use crate::output;
 use clap::{Args, Subcommand};
 use futures::FutureExt as _;
+use kms_client::advice::quoted;
 use kms_client::{Client, restore};
 use kms_dev::environment::{Choices, Environment};
 use kms_dev::ports::{DEFAULT_BASE, REGIONS_MAX, default_base};
@@ -319,16 +320,11 @@ fn print_environment(port: u16, args: &ProgramArgs) -> anyhow::Result<()> {
 
 fn print_for_shell(Environment { set, unset }: &Environment) {
     for (name, value) in set {
-        output::line(format_args!("export {name}={}", shell_quote(value)));
+        output::line(format_args!("export {name}={}", quoted(value)));
     }
     for name in unset {
         output::line(format_args!("unset {name}"));
     }
-}
-
-fn shell_quote(value: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/' | ':' | ',');
-    if value.chars().all(plain) { value.to_owned() } else { format!("'{}'", value.replace('\'', r"'\''")) }
 }
 
 pub(super) fn region(value: &str) -> Result<RegionName, String> {

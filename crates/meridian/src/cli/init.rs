@@ -5,6 +5,7 @@ mod options;
 use crate::exit::Failure;
 use crate::output;
 use clap::Args;
+use kms_client::advice::quoted;
 use kms_core::control::RegionRole;
 use kms_dev::partition_for;
 use kms_setup::init::{self, AWS_CONFIG, Member, NewCluster, Written};
@@ -103,9 +104,9 @@ fn report(cluster: &NewCluster, written: &Written) -> anyhow::Result<()> {
     output::line(format_args!("\n{}", written.instructions.join("\n")));
     output::line(format_args!(
         "From here         meridian status --cluster {out}/cluster.toml\n\
-         AWS tools         export AWS_CONFIG_FILE='{}'\n\
+         AWS tools         export AWS_CONFIG_FILE={}\n\
          Credentials       {out}/REGION/principals.toml",
-        std::path::absolute(cluster.out.join(AWS_CONFIG))?.display().to_string().replace('\'', r"'\''"),
+        quoted(&std::path::absolute(cluster.out.join(AWS_CONFIG))?.to_string_lossy()),
     ));
     output::line(format_args!("Take offline      {out}/ca/ca-key.pem, and each root.key and node-key.pem"));
     if let Some(identity) = &written.backup_identity {
