@@ -23,6 +23,8 @@ use super::environment::cache_directory;
 use super::{ConfigError, OidcIssuer, Problem, Settings, Variables};
 
 use ipnet::IpNet;
+use jiff::SpanRelativeTo;
+use jiff::fmt::friendly::SpanParser;
 use kms_files::text_file;
 use kms_service::UnknownPrincipals;
 use kms_types::{ClusterId, DayLength, Partition, RegionName};
@@ -227,20 +229,16 @@ impl NodeConfig {
     }
 }
 
-/// Reads a length of time such as `24h`, `90m`, `30s` or `250ms`.
+/// Reads a length of time such as `7d`, `1h30m`, `30s` or `250ms`. It must be a whole number of milliseconds.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    let millis = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return None,
-    };
-    Some(Duration::from_millis(number.checked_mul(millis)?))
+    // jiff would read a time of day such as 17:00:00 as 17 hours.
+    if text.contains(':') {
+        return None;
+    }
+
+    let span = SpanParser::new().parse_span(text).ok()?;
+    let duration = Duration::try_from(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?).ok()?;
+    duration.subsec_nanos().is_multiple_of(1_000_000).then_some(duration)
 }
 
 /// Collects mistakes while values are read, so that all are reported at once.

@@ -336,11 +336,15 @@ fn lengths_of_time_are_read_with_their_unit() {
     check("250ms", Some(250));
     check("1s", Some(1_000));
     check("90m", Some(5_400_000));
+    check("1h30m", Some(5_400_000));
     check("24h", Some(86_400_000));
     check("2d", Some(172_800_000));
     check("1", None);
     check("s", None);
-    check("1 s", None);
+    check("1M", None);
+    check("1mo", None);
+    check("1500us", None);
+    check("17:00:00", None);
     check("-1s", None);
     check("99999999999999999999s", None);
     check("18446744073709551615d", None);

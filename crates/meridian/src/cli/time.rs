@@ -1,5 +1,6 @@
 //! Parses the times of the command line: a `DURATION` is a length, and a `TIME` is a point.
 
+use jiff::SignedDuration;
 use kms_audit::Day;
 use kms_node::config::parse_duration;
 use kms_types::Timestamp;
@@ -9,28 +10,17 @@ use std::time::Duration;
 /// A unit of durations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unit {
-    suffix: &'static str,
     name: &'static str,
     millis: u128,
 }
 
-pub(super) const MILLISECONDS: Unit = Unit { suffix: "ms", name: "milliseconds", millis: 1 };
-pub(super) const SECONDS: Unit = Unit { suffix: "s", name: "seconds", millis: 1_000 };
-const MINUTES: Unit = Unit { suffix: "m", name: "minutes", millis: 60_000 };
-const HOURS: Unit = Unit { suffix: "h", name: "hours", millis: 3_600_000 };
-pub(super) const DAYS: Unit = Unit { suffix: "d", name: "days", millis: 86_400_000 };
-/// All units, the longest first.
-const UNITS: [Unit; 5] = [DAYS, HOURS, MINUTES, SECONDS, MILLISECONDS];
+pub(super) const MILLISECONDS: Unit = Unit { name: "milliseconds", millis: 1 };
+pub(super) const SECONDS: Unit = Unit { name: "seconds", millis: 1_000 };
+pub(super) const DAYS: Unit = Unit { name: "days", millis: 86_400_000 };
 
 /// Parses a duration, which may be zero.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    if let Some(duration) = parse_duration(text) {
-        return Ok(duration);
-    }
-    if has_form_of_duration(text) {
-        return Err("is too long".to_owned());
-    }
-    Err("must be a whole number with a unit, such as 500ms, 2s, 5m, 2h or 7d".to_owned())
+    parse_duration(text).ok_or_else(|| "must be a duration such as 500ms, 2s, 5m, 1h30m or 7d".to_owned())
 }
 
 /// Parses a duration that is not zero.
@@ -81,17 +71,9 @@ fn count_of(unit: Unit, text: &str) -> Result<u128, String> {
     Ok(millis / unit.millis)
 }
 
-fn has_form_of_duration(text: &str) -> bool {
-    let suffix = text.trim_start_matches(|c: char| c.is_ascii_digit());
-    suffix != text && UNITS.iter().any(|unit| unit.suffix == suffix)
-}
-
-/// Formats a duration in the longest unit that divides it.
+/// Formats a bound of an option, such as `100ms` or `24h`.
 fn written(duration: Duration) -> String {
-    let millis = duration.as_millis();
-    let unit = UNITS.into_iter().find(|unit| millis >= unit.millis && millis.is_multiple_of(unit.millis));
-    let unit = unit.unwrap_or(MILLISECONDS);
-    format!("{}{}", millis / unit.millis, unit.suffix)
+    format!("{:#}", SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX))
 }
 
 /// A point in time, as the operator has written it.
@@ -108,8 +90,8 @@ pub(super) enum Point {
 impl Point {
     /// Parses a duration, a day, or a timestamp of RFC 3339.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        if has_form_of_duration(text) {
-            return duration(text).map(Self::Ago);
+        if let Some(duration) = parse_duration(text) {
+            return Ok(Self::Ago(duration));
         }
         if let Some(day) = Day::parse(text) {
             return Ok(Self::Day(day));
@@ -170,17 +152,14 @@ mod tests {
     }
 
     #[test]
-    fn a_duration_is_a_whole_number_with_a_unit() {
+    fn a_duration_has_a_unit_and_a_fixed_length() {
         for (text, millis) in
             [("0s", 0), ("500ms", 500), ("2s", 2_000), ("5m", 300_000), ("2h", 7_200_000), ("7d", 604_800_000)]
         {
             assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
-        for text in ["", "5", "s", "1.5h", "1h30m", "-1s", " 1s", "1S", "1w", "٣s"] {
+        for text in ["", "5", "s", "-1s", "2h ago", " 1s", "1S", "1M", "1y", "1us", "٣s", "213503982335d"] {
             assert!(duration(text).unwrap_err().contains("such as 500ms"), "{text}");
-        }
-        for text in ["213503982335d", "99999999999999999999999999999999999999999ms"] {
-            assert_eq!(duration(text).unwrap_err(), "is too long");
         }
     }
 
@@ -231,9 +210,8 @@ mod tests {
         }
 
         assert!(Point::parse("9999-12-31").unwrap().end(now) > at("9999-12-30T00:00:00Z"));
-        for text in ["", "7", "yesterday", "2026-02-30", "2026-11-28T17:00:00", "20261128"] {
+        for text in ["", "7", "yesterday", "2026-02-30", "2026-11-28T17:00:00", "17:00:00", "20261128"] {
             assert!(Point::parse(text).unwrap_err().contains("a day such as"), "{text}");
         }
-        assert_eq!(Point::parse("213503982335d").unwrap_err(), "is too long");
     }
 }

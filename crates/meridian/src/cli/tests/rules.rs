@@ -70,7 +70,7 @@ fn a_duration_takes_every_unit_and_a_time_takes_every_form() {
             "TIME" => assert!(accepts_all(&["500ms", "7d", "2020-11-28", "2020-11-28T17:00:00Z"]), "{place}"),
             _ => continue,
         }
-        for wrong in ["", "1.5s", "soon", "99999999999999999999d"] {
+        for wrong in ["", "1.5ms", "soon", "99999999999999999999d"] {
             assert!(!accepts(&argument, wrong), "{place} accepts `{wrong}`");
         }
         checked += 1;
