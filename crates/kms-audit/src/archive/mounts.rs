@@ -3,27 +3,14 @@
 //! Before the first removal, an empty mount point looks like a new archive. Only the machine can tell them apart: it declares
 //! the mount, or it has had it earlier.
 
+use kms_files::mounts::{self, Mount, unescaped};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-const MOUNTINFO: &str = "/proc/self/mountinfo";
-
 /// The mount points at or above archives that this process has seen. Mounts belong to the process, so one set serves all logs.
 static SEEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
-
-/// One line of proc_pid_mountinfo(5).
-struct Mount<'a> {
-    id: &'a str,
-    parent: &'a str,
-    device: &'a str,
-    /// The directory of the device that is mounted.
-    root: PathBuf,
-    point: PathBuf,
-    /// The options of the file system, separated by commas.
-    options: &'a str,
-}
 
 /// A mount that `/etc/fstab` or a mount unit declares.
 #[derive(Debug, PartialEq, Eq)]
@@ -36,7 +23,7 @@ struct Declared {
 /// Remembers the present mounts of an archive, so that a removal notices their absence. Does not touch the folder, which may hang.
 pub fn remember_mounts(archive: &Path) {
     let Ok(folder) = std::path::absolute(archive) else { return };
-    let holding = mounted(&read(Path::new(MOUNTINFO))).into_iter().filter(|point| folder.starts_with(point));
+    let holding = mounted(&mounts::mountinfo()).into_iter().filter(|point| folder.starts_with(point));
     SEEN.lock().unwrap_or_else(PoisonError::into_inner).extend(holding);
 }
 
@@ -50,7 +37,7 @@ pub(super) fn is_absent(folder: &Path) -> bool {
     }
 
     let seen = SEEN.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    lacks_mount(&folder, &read(Path::new(MOUNTINFO)), &declared, seen)
+    lacks_mount(&folder, &mounts::mountinfo(), &declared, seen)
 }
 
 /// Decides [`is_absent`] by the mounts of the process, those that are declared, and those that it has seen.
@@ -59,7 +46,7 @@ fn lacks_mount(folder: &Path, mountinfo: &str, declared: &[Declared], mut expect
     // A directory that is bound onto itself has the same files without the mount.
     for declared in declared.iter().filter(|declared| declared.source != declared.point) {
         expected.insert(declared.point.clone());
-        if mountinfo.lines().filter_map(Mount::parse).any(|mount| mount.is_subvolume_of(declared)) {
+        if mounts::parse(mountinfo).any(|mount| is_subvolume_of(&mount, declared)) {
             present.insert(declared.point.clone());
         }
     }
@@ -77,7 +64,7 @@ fn read(file: &Path) -> String {
 
 /// Returns the mount points. systemd binds each of a unit's `ReadWritePaths` onto itself, which mounts no share.
 fn mounted(mountinfo: &str) -> BTreeSet<PathBuf> {
-    let mounts: Vec<Mount<'_>> = mountinfo.lines().filter_map(Mount::parse).collect();
+    let mounts: Vec<Mount<'_>> = mounts::parse(mountinfo).collect();
     let is_bound_to_itself = |mount: &Mount<'_>| {
         let Some(parent) = mounts.iter().find(|parent| parent.id == mount.parent) else { return false };
         let Ok(below) = mount.point.strip_prefix(&parent.point) else { return false };
@@ -86,28 +73,14 @@ fn mounted(mountinfo: &str) -> BTreeSet<PathBuf> {
     mounts.iter().filter(|mount| !is_bound_to_itself(mount)).map(|mount| mount.point.clone()).collect()
 }
 
-impl<'a> Mount<'a> {
-    fn parse(line: &'a str) -> Option<Self> {
-        let mut fields = line.split(' ');
-        Some(Self {
-            id: fields.next()?,
-            parent: fields.next()?,
-            device: fields.next()?,
-            root: unescaped(fields.next()?),
-            point: unescaped(fields.next()?),
-            options: fields.next_back().unwrap_or_default(),
-        })
-    }
-
-    /// Returns whether this is the btrfs subvolume that a declaration names. At its own path it looks bound onto itself.
-    fn is_subvolume_of(&self, declared: &Declared) -> bool {
-        let is_named = |option: &str| match option.split_once('=') {
-            Some(("subvol", path)) => Path::new("/").join(unescaped(path)) == self.root,
-            Some(("subvolid", _)) => self.options.split(',').any(|own| own == option),
-            _ => false,
-        };
-        self.point == declared.point && declared.options.split(',').any(is_named)
-    }
+/// Returns whether a mount is the btrfs subvolume that a declaration names. At its own path it looks bound onto itself.
+fn is_subvolume_of(mount: &Mount<'_>, declared: &Declared) -> bool {
+    let is_named = |option: &str| match option.split_once('=') {
+        Some(("subvol", path)) => Path::new("/").join(unescaped(path)) == mount.root,
+        Some(("subvolid", _)) => mount.options.split(',').any(|own| own == option),
+        _ => false,
+    };
+    mount.point == declared.point && declared.options.split(',').any(is_named)
 }
 
 fn in_fstab(fstab: &str) -> Vec<Declared> {
@@ -131,10 +104,6 @@ fn in_unit(unit: &str) -> Option<Declared> {
         point: setting("Where")?.into(),
         options: setting("Options").unwrap_or_default().to_owned(),
     })
-}
-
-fn unescaped(path: &str) -> PathBuf {
-    path.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\").into()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Whether the mount of a backup folder makes it a backup: it must be apart from the data, and store what it acknowledges.
 
+use kms_files::mounts::{self, Mount, mountinfo};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,14 +11,6 @@ const RESOLVING: Duration = Duration::from_secs(1);
 const SYNCING_FUSE: [&str; 4] = ["fuse.ceph-fuse", "fuse.glusterfs", "fuse.sshfs", "fuseblk"];
 /// Mount options that turn a sync into nothing, or leave the data in a disk's cache.
 const UNSYNCED: [&str; 5] = ["barrier=0", "fsync=volatile", "nobarrier", "nostrictsync", "volatile"];
-
-/// A line of proc_pid_mountinfo(5).
-struct Mount<'a> {
-    /// The device of the whole file system.
-    device: &'a str,
-    kind: &'a str,
-    options: &'a str,
-}
 
 /// Returns whether two paths are on one file system. A path that does not exist counts as its nearest directory that does.
 /// Blocks while a mount hangs.
@@ -30,7 +23,7 @@ pub(super) fn share_file_system(first: &Path, second: &Path) -> bool {
     }
 
     // Each subvolume of btrfs has a device number of its own, but their mounts name the same one.
-    have_same_device(&mounts(), &first, &second)
+    have_same_device(&mountinfo(), &first, &second)
 }
 
 fn nearest_existing(path: &Path) -> Option<PathBuf> {
@@ -42,14 +35,9 @@ fn have_same_device(mounts: &str, first: &Path, second: &Path) -> bool {
     devices.is_some_and(|(first, second)| first.device == second.device)
 }
 
-/// Returns the mounts of this process; empty on a system that does not list them.
-fn mounts() -> String {
-    String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned()
-}
-
 /// Returns whether a folder is in a container's own file system, which ends with the container. Blocks while a mount hangs.
 pub(super) fn is_in_container(folder: &Path) -> bool {
-    folder.canonicalize().is_ok_and(|folder| is_on_overlay(&mounts(), &folder))
+    folder.canonicalize().is_ok_and(|folder| is_on_overlay(&mountinfo(), &folder))
 }
 
 fn is_on_overlay(mounts: &str, path: &Path) -> bool {
@@ -58,7 +46,7 @@ fn is_on_overlay(mounts: &str, path: &Path) -> bool {
 
 /// Returns whether a folder is in memory, so that a restart of the machine empties it. Blocks while a mount hangs.
 pub(super) fn is_in_memory(folder: &Path) -> bool {
-    folder.canonicalize().is_ok_and(|folder| is_on_memory_mount(&mounts(), &folder))
+    folder.canonicalize().is_ok_and(|folder| is_on_memory_mount(&mountinfo(), &folder))
 }
 
 fn is_on_memory_mount(mounts: &str, path: &Path) -> bool {
@@ -67,7 +55,7 @@ fn is_on_memory_mount(mounts: &str, path: &Path) -> bool {
 
 /// Returns a warning if the folder's mount may acknowledge a sync before it has stored the data.
 pub(crate) fn warning(folder: &Path) -> Option<String> {
-    let cause = cause(&mounts(), &resolved(folder)?)?;
+    let cause = cause(&mountinfo(), &resolved(folder)?)?;
     Some(format!(
         "backup.directory {} is {cause}, so acknowledged keys can be lost with this machine; docs/backups.md lists safe mounts",
         folder.display()
@@ -82,19 +70,9 @@ fn resolved(folder: &Path) -> Option<PathBuf> {
 
 /// Returns the mount that has a path.
 fn holding<'a>(mounts: &'a str, path: &Path) -> Option<Mount<'a>> {
-    let above = mounts.lines().filter_map(|line| {
-        let (place, file_system) = line.split_once(" - ")?;
-        let point = place.split(' ').nth(4)?.replace("\\040", " ").replace("\\011", "\t").replace("\\134", "\\");
-        let mount = Mount {
-            device: place.split(' ').nth(2)?,
-            kind: file_system.split(' ').next()?,
-            options: file_system.rsplit(' ').next()?,
-        };
-        path.starts_with(&point).then_some((point.len(), mount))
-    });
-
+    let above = mounts::parse(mounts).filter(|mount| path.starts_with(&mount.point));
     // Of several mounts at one point, the last hides the others.
-    above.max_by_key(|(length, _)| *length).map(|(_, mount)| mount)
+    above.max_by_key(|mount| mount.point.as_os_str().len())
 }
 
 /// Describes the fault of the mount that has a path.
