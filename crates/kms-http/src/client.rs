@@ -27,7 +27,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 /// A client with a pool of connections, which its clones share. It keeps the `Host` header of a request that has one,
 /// because a signature may cover it.
 #[derive(Clone, Debug)]
-pub struct HttpClient(Client<Connector, Full<Bytes>>);
+pub struct HttpClient(Arc<Client<Connector, Full<Bytes>>>);
 
 impl HttpClient {
     /// Creates a client. Without `tls` it refuses `https`.
@@ -38,7 +38,7 @@ impl HttpClient {
     /// Creates a client that waits at most this long for a TCP connection.
     pub fn with_connect_timeout(tls: Option<Arc<ClientConfig>>, timeout: Duration) -> Self {
         let connector = Connector { tls: tls.map(TlsConnector::from), timeout };
-        Self(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector))
+        Self(Arc::new(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector)))
     }
 
     /// Sends a request with an absolute URL, and returns as soon as the head of the response is there.
