@@ -5,7 +5,6 @@
 mod line;
 mod queue;
 mod repeats;
-mod targets;
 
 use crate::config::{LogConfig, LogFormat};
 use kms_types::RegionName;
@@ -43,7 +42,7 @@ impl LogFilter {
     /// # Errors
     /// Fails when the filter is not valid.
     pub fn set(&self, filter: &str) -> anyhow::Result<()> {
-        Ok(self.0.reload(targets::filter(filter)?)?)
+        Ok(self.0.reload(EnvFilter::try_new(filter)?)?)
     }
 }
 
@@ -53,7 +52,7 @@ impl Log {
     /// # Errors
     /// Fails when the filter is not valid or a log was started before.
     pub fn start(config: &LogConfig, region: Option<RegionName>) -> anyhow::Result<Self> {
-        let (filter, handle) = reload::Layer::new(targets::filter(&config.filter)?);
+        let (filter, handle) = reload::Layer::new(EnvFilter::try_new(&config.filter)?);
         let sink = Sink { format: config.format, region, queue: Arc::default(), repeats: Arc::default() };
         tracing::subscriber::set_global_default(Registry::default().with(filter).with(sink.clone()))?;
         let writing = sink.clone();

@@ -65,7 +65,6 @@ impl Line {
     /// Returns the line with its line break. `region` is that of this node; a field `region` may name another one.
     pub(super) fn render(&self, format: LogFormat, region: Option<&RegionName>, now: jiff::Timestamp) -> String {
         let Self { level, target, message, fields } = self;
-        let target = super::targets::shown(target);
         match format {
             LogFormat::Json => {
                 let message = Value::from(message.as_str());
