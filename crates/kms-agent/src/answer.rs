@@ -91,7 +91,7 @@ fn meaning_of(code: &str) -> Meaning {
     }
 }
 
-/// Returns the keys that a Region has used, in the order of the request. Regions before version 0.5 report none.
+/// Returns the keys that a Region has used, in the order of the request. A proxy may have removed the header.
 pub(crate) fn reported_keys(answer: &Answer) -> Vec<KeyRegions> {
     let Some(Ok(text)) = answer.headers().get(KEY_REGIONS).map(|value| value.to_str()) else { return Vec::new() };
     text.split(',').map(KeyRegions::parse).collect::<Option<_>>().unwrap_or_default()

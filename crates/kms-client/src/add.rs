@@ -91,11 +91,11 @@ pub async fn apply(client: &Client, plan: &Plan, node_id: u64, address: String) 
         return majority.change(add).await.map(drop);
     };
     let loss = copies::loss_of_disk(client, through, region, false).await?;
-    if loss.as_ref().is_some_and(|loss| loss.lost_count() > 0) {
+    if loss.lost_count() > 0 {
         return Err(plan.members.refusal(Obstacle::OtherAddress, region));
     }
-    let loss_hash = loss.map(|loss| loss.hash).unwrap_or_default();
-    let request = ReplaceMemberRequest { node_id: former.node_id, by: Some(request), loss_hash, new_root_key: false };
+    let request =
+        ReplaceMemberRequest { node_id: former.node_id, by: Some(request), loss_hash: loss.hash, new_root_key: false };
     replace::send(client, through, region, &request).await
 }
 

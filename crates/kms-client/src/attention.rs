@@ -66,7 +66,7 @@ pub fn list(snapshot: &Snapshot, now_ms: u64) -> Vec<Item> {
     }));
     let listed = [primaries::sentences(&status.regions), status::absence::sentences(&status.down_regions)].concat();
     let notes = status.notes.iter().filter(|note| !listed.contains(note));
-    let findings = status::answered(&status.regions).flat_map(|(_, region)| region.verdict());
+    let findings = status::answered(&status.regions).flat_map(|(_, region)| region.findings.clone());
     let refusals: Vec<String> = findings.filter(|it| it.refuses_requests).map(|it| it.text()).collect();
     items.extend(status.warnings.iter().chain(notes).map(|text| {
         let is_recovery = text.contains("`meridian recover plan`");

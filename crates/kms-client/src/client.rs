@@ -4,11 +4,13 @@ mod connections;
 mod discovery;
 mod services;
 mod statuses;
+pub(crate) mod version;
 
 pub(crate) use statuses::wait_for_silent;
 
 use crate::{ClientError, Cluster, ErrorKind, Event, Result};
 use connections::Connections;
+use futures::FutureExt as _;
 use futures::future::{Either, select};
 use kms_tls::PeerIdentity;
 use kms_types::{ClusterId, OperatorName, RegionName, Rights, with_causes};
@@ -19,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::transport::Channel;
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 /// Longest wait for a Region's answer to a question.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -182,11 +184,19 @@ impl Client {
         timeout: Duration,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T> {
-        match select(pin!(call), pin!(self.wait_for_answer(region, timeout))).await {
-            Either::Left((Ok(response), _)) => Ok(response.into_inner()),
-            Either::Left((Err(status), _)) => Err(ClientError::from_status(region, &status)),
-            Either::Right(_) => Err(ClientError::silence(region)),
+        let status = match select(pin!(call), pin!(self.wait_for_answer(region, timeout))).await {
+            Either::Left((Ok(response), _)) => return Ok(response.into_inner()),
+            Either::Left((Err(status), _)) => status,
+            Either::Right(_) => return Err(ClientError::silence(region)),
+        };
+
+        // Boxed, because every call of the crate contains this future.
+        if status.code() == Code::Unimplemented
+            && let Some(too_old) = self.version_error(region).boxed().await
+        {
+            return Err(too_old);
         }
+        Err(ClientError::from_status(region, &status))
     }
 
     pub(crate) fn report(&self, event: Event) {

@@ -2,13 +2,12 @@
 
 use crate::text::list;
 use crate::{Client, ClientError, Result};
-use kms_core::control::FormatLevel;
 use kms_core::recovery::copies::Loss;
 use kms_proto::cluster::v1::{self as pb, CountCopiesRequest, Departure, LossSummary, PlanLossRequest, PlannedKey};
 use kms_types::{Invalid, KeyId, KeyMaterialId, RegionName};
 use serde::Serialize;
 use std::collections::BTreeMap;
-use tonic::{Code, Response, Status};
+use tonic::Response;
 
 /// The usable copies of all multi-Region keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -25,8 +24,8 @@ pub struct Copies {
     pub unknown: Vec<String>,
     /// The Regions whose keys are unknown.
     pub silent: Vec<SilentRegion>,
-    /// The copies that serve requests; `None` from a Region before version 0.5.
-    pub enabled: Option<EnabledCopies>,
+    /// The copies that serve requests.
+    pub enabled: EnabledCopies,
 }
 
 /// The usable copies without the disabled replicas.
@@ -67,9 +66,10 @@ pub(crate) struct PlannedLoss {
 /// Asks the Region `through` to count the copies in all Regions.
 ///
 /// # Errors
-/// Fails when that Region does not answer, or runs a version that cannot count.
+/// Fails when that Region does not answer.
 pub async fn count(client: &Client, through: &RegionName) -> Result<Copies> {
     let counted = client.ask(through, client.copies(through)?.count_copies(CountCopiesRequest {})).await?;
+    let enabled = counted.enabled.unwrap_or_default();
     Ok(Copies {
         least_copies: counted.least_copies,
         without_copy_count: counted.without_copy_count,
@@ -77,13 +77,13 @@ pub async fn count(client: &Client, through: &RegionName) -> Result<Copies> {
         unknown_count: counted.unknown_count,
         unknown: counted.unknown,
         silent: silent_regions(counted.silent),
-        enabled: counted.enabled.map(|enabled| EnabledCopies {
+        enabled: EnabledCopies {
             least: enabled.least,
             partly_disabled_count: enabled.partly_disabled_count,
             partly_disabled: enabled.partly_disabled,
             only_in: enabled.only_in,
             disabled_count: enabled.disabled_count,
-        }),
+        },
     })
 }
 
@@ -104,31 +104,22 @@ pub(crate) async fn loss(
             single_region.extend(part.single_region_keys);
             summary = part.summary;
         }
-        Ok::<_, Status>((keys, single_region, summary))
+        Ok(Response::new((keys, single_region, summary)))
     };
-    let answer = client.change(through, async { Ok(Response::new(receive.await)) }).await?;
-    let (keys, single_region, summary) = answer.map_err(|status| match status.code() {
-        Code::Unimplemented => ClientError::failed(format!(
-            "{through} runs an earlier version, which cannot tell what would be lost; upgrade it first"
-        )),
-        _ => ClientError::from_status(through, &status),
-    })?;
+    let (keys, single_region, summary) = client.change(through, receive).await?;
     let summary = summary.ok_or_else(|| ClientError::failed("the Region's plan is incomplete"))?;
     PlannedLoss::new(keys, &single_region, summary).map_err(ClientError::caused_by)
 }
 
-/// Returns what the replacement of a Region's node loses; `None` if the Region `through` runs a version that cannot tell.
+/// Returns what the replacement of a Region's node loses.
 pub(crate) async fn loss_of_disk(
     client: &Client,
     through: &RegionName,
     region: &RegionName,
     new_root_key: bool,
-) -> Result<Option<PlannedLoss>> {
-    if client.status_of(through).await?.readable_format_level < Some(FormatLevel::COPIES.0) {
-        return Ok(None);
-    }
+) -> Result<PlannedLoss> {
     let departure = if new_root_key { Departure::DiskAndRootKey } else { Departure::Disk };
-    loss(client, through, region, departure).await.map(Some)
+    loss(client, through, region, departure).await
 }
 
 fn silent_regions(silent: Vec<pb::SilentRegion>) -> Vec<SilentRegion> {

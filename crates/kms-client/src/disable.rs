@@ -92,15 +92,9 @@ pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
 /// Gives the order, and waits for the Regions' confirmations. It can be repeated.
 ///
 /// # Errors
-/// Fails when the operator lacks the permission, during an upgrade, or when no Region reaches a majority. The order may still take
+/// Fails when the operator lacks the permission, or when no Region reaches a majority. The order may still take
 /// effect then.
 pub async fn apply(client: &Client, plan: &Plan) -> Result<Done> {
-    if plan.only_region.is_none() && plan.is_below(FormatLevel::APPLICATIONS) {
-        return Err(ClientError::failed(format!(
-            "upgrade every Region and run `meridian upgrade finish` first. {FALLBACK}"
-        )));
-    }
-
     match give_order(client, plan).await {
         Ok(answer) => Ok(Done::of(plan, answer.regions, answer.holds)),
         Err(error) if error.is_refusal() => Err(error),
@@ -124,7 +118,7 @@ async fn give_order(client: &Client, plan: &Plan) -> Result<DisableEverywhereRes
 /// # Errors
 /// Fails when the operator lacks the permission, during an upgrade, or when no Region reaches a majority. The order may still end then.
 pub async fn end(client: &Client, plan: &Plan) -> Result<(Done, bool)> {
-    if plan.is_below(FormatLevel::SAFE_DEFAULTS) {
+    if plan.level.is_some_and(|level| level < FormatLevel::SAFE_DEFAULTS.0) {
         return Err(ClientError::failed(
             "no order holds before `meridian upgrade finish`. Run `aws kms enable-key` in each Region",
         ));
@@ -170,10 +164,6 @@ impl Plan {
     /// Returns the question that an operator answers before [`end`].
     pub fn question_to_end(&self) -> String {
         format!("End the order that stops {}? Every caller with kms:EnableKey can then enable it.", self.key_id)
-    }
-
-    fn is_below(&self, level: FormatLevel) -> bool {
-        self.level.is_some_and(|own| own < level.0)
     }
 
     async fn majority(&self, client: &Client) -> Result<Majority> {

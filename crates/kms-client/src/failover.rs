@@ -10,7 +10,7 @@ pub use staying::Staying;
 use crate::promote::{Move, STARTS_DELETION};
 use crate::{Client, ClientError, ErrorKind, Event, Result, majority, paging, text};
 use futures::{StreamExt as _, TryStreamExt as _};
-use kms_core::control::{FormatLevel, KEYS_PER_COMMAND_MAX};
+use kms_core::control::KEYS_PER_COMMAND_MAX;
 use kms_proto::cluster::v1::{PlanPromotionsRequest, PlanPromotionsResponse, PlannedPromotion, PromoteKeysRequest};
 use kms_types::RegionName;
 use serde::Serialize;
@@ -159,11 +159,6 @@ pub(crate) fn for_names(client: &Client) -> Client {
     client.with_timeout(NAMES_TIMEOUT.min(client.answer_timeout() / 3)).with_progress(drop)
 }
 
-/// Returns whether the cluster can move many keys in one command, which needs a finished upgrade.
-pub(crate) async fn is_possible(client: &Client, through: &RegionName) -> Result<bool> {
-    Ok(client.status_of(through).await?.format_level >= Some(FormatLevel::COPIES.0))
-}
-
 /// Moves the keys that are ready for their chosen Regions, and returns the others. No key remembers the Region that it
 /// leaves.
 pub(crate) async fn move_ready(client: &Client, moves: Vec<Move>) -> Result<Vec<Move>> {
@@ -175,14 +170,12 @@ pub(crate) async fn move_ready(client: &Client, moves: Vec<Move>) -> Result<Vec<
     let mut left = Vec::new();
     for ((from, to), mut wanted) in routes {
         let to = client.known(&to)?;
-        if is_possible(client, &to).await? {
-            let views = [(to.as_str(), view(client, &to, &from).await?)];
-            let mut plan = Plan::of(&to, false, Some(&to), &views, &BTreeMap::new());
-            plan.ready.retain(|key| wanted.contains_key(&key.key_id));
-            let skipped: BTreeSet<_> = apply(client, &plan).await?.skipped.into_iter().map(|key| key.key_id).collect();
-            for key in plan.ready.iter().filter(|key| !skipped.contains(&key.key_id)) {
-                wanted.remove(&key.key_id);
-            }
+        let views = [(to.as_str(), view(client, &to, &from).await?)];
+        let mut plan = Plan::of(&to, false, Some(&to), &views, &BTreeMap::new());
+        plan.ready.retain(|key| wanted.contains_key(&key.key_id));
+        let skipped: BTreeSet<_> = apply(client, &plan).await?.skipped.into_iter().map(|key| key.key_id).collect();
+        for key in plan.ready.iter().filter(|key| !skipped.contains(&key.key_id)) {
+            wanted.remove(&key.key_id);
         }
         left.extend(wanted.into_values());
     }

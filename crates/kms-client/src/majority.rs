@@ -3,6 +3,7 @@
 //! A Region that is cut off still answers operators. A change that it gets has an unknown outcome, because the Region may
 //! have sent it to a peer. So a change goes only to a Region that a majority has just confirmed.
 
+use crate::client::version;
 use crate::client::wait_for_silent;
 use crate::{Answer, Client, ClientError, Event, Result, Role};
 use futures::StreamExt as _;
@@ -12,7 +13,6 @@ use kms_types::RegionName;
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::Response;
 
 /// Time for which only the first Region is asked, so that a healthy cluster records all changes in one audit log.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -179,9 +179,10 @@ async fn confirm(client: &Client, region: &RegionName) -> Answer<Role> {
     let calls = async {
         let synced = for_sync.sync(SyncRequest { timeout_ms });
         let (_, status) = futures::future::try_join(synced, for_status.status(StatusRequest {})).await?;
-        Ok(Response::new(Role::from(status.into_inner().role)))
+        Ok(status)
     };
-    (region.clone(), client.within(region, longest, calls).await)
+    let status = client.within(region, longest, calls).await.and_then(|status| version::checked(region, status));
+    (region.clone(), status.map(|status| status.role))
 }
 
 fn unconfirmed(region: &RegionName) -> ClientError {

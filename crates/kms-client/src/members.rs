@@ -50,7 +50,7 @@ pub struct Member {
     pub region: String,
     /// The node's number.
     pub node_id: u64,
-    /// The `host:port` of its gRPC services; empty while some Region runs an earlier version.
+    /// The `host:port` of its gRPC services; empty until the control log has recorded the members.
     pub address: String,
     /// What it does for the cluster.
     pub role: Role,

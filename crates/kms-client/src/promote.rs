@@ -75,7 +75,7 @@ pub struct Commit {
 pub enum Outcome {
     /// It is committed.
     Done(Promotion),
-    /// Nothing was changed: the plan has obstacles, or the Region runs a version that promotes only by [`apply`].
+    /// Nothing was changed: the plan has obstacles, or the Region has refused to promote without a review.
     Planned(Plan),
 }
 
@@ -128,8 +128,8 @@ pub async fn attempt(client: &Client, key_id: &str, to: &RegionName) -> Result<O
     Route::direct(key_id, to).unreviewed(client).await
 }
 
-/// Moves many keys as [`failover::apply`] does. Keys that are not ready yet follow one by one, as do all keys while an
-/// upgrade is not finished. A key that has left its primary Region already stays where it is, so a repeated call continues.
+/// Moves many keys as [`failover::apply`] does. Keys that are not ready yet follow one by one. A key that has left
+/// its primary Region already stays where it is, so a repeated call continues.
 ///
 /// # Errors
 /// Fails when a Region refuses, or does not catch up in time. Keys that have moved stay where they are.
@@ -228,7 +228,7 @@ async fn begin(client: &Client, key: &str, to: &RegionName, is_unreviewed: bool)
     // Any Region can promote. The target is asked first, and without a confirmation, which would delay every failover.
     let route = Route { through: client.living(to).await?, ..Route::direct(key, to) };
     match route.begin(client, is_unreviewed).await {
-        // A Region before version 0.4 neither asks the others for an alias, nor answers such a question.
+        // This client may reach a Region with the alias that the asked one does not reach.
         Err(refused) if refused.kind() == ErrorKind::Failed && keys::is_alias(key) => {}
         outcome => return outcome,
     }

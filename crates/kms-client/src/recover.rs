@@ -5,7 +5,7 @@ mod survey;
 
 pub use plan::{AffectedKey, LostMember, Plan, Survivor};
 
-use crate::{Client, ClientError, Event, Result, failover, paging};
+use crate::{Client, ClientError, Event, Result, paging};
 use futures::TryStreamExt as _;
 use kms_proto::cluster::v1::{self as pb, GiveUpRequest, SurveyRequest, SurveyResponse, SyncRequest};
 use kms_types::RegionName;
@@ -76,9 +76,7 @@ pub async fn plan(client: &Client) -> Result<Finding> {
                 let (causes, hash) = (lost_for_certain(&group, causes)?, group.hash());
                 if before.as_ref() == Some(&hash) {
                     let keys = affected_keys(client, &group).await?;
-                    let plan = Plan::new(&group, &causes, keys);
-                    let can_leave_regions = failover::is_possible(client, &client.known(plan.leader())?).await?;
-                    return Ok(Finding::Planned(Plan { can_leave_regions, ..plan }));
+                    return Ok(Finding::Planned(Plan::new(&group, &causes, keys)));
                 }
                 before = Some(hash);
                 ClientError::unavailable("the logs of the surviving Regions still change; try again")

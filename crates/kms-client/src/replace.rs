@@ -39,8 +39,8 @@ pub struct Plan {
     pub node: NewNode,
     /// The number of the former node.
     pub replaces: u64,
-    /// Multi-Region keys that are lost wholly or in part; `None` if the cluster's version cannot tell.
-    pub lost_keys: Option<Vec<String>>,
+    /// Multi-Region keys that are lost wholly or in part.
+    pub lost_keys: Vec<String>,
     /// The Region's single-Region keys; `None` if they are unknown.
     pub single_region_keys: Option<Vec<String>>,
     /// How many Regions may be lost meanwhile.
@@ -48,7 +48,7 @@ pub struct Plan {
     #[serde(skip)]
     former: Member,
     #[serde(skip)]
-    loss: Option<PlannedLoss>,
+    loss: PlannedLoss,
     #[serde(skip)]
     through: RegionName,
 }
@@ -100,8 +100,8 @@ pub async fn plan(client: &Client, members: &MemberList, node: NewNode) -> Resul
     Ok(Plan {
         node,
         replaces: former.node_id,
-        lost_keys: loss.as_ref().map(|loss| loss.named(|key| key.lost)),
-        single_region_keys: loss.as_ref().and_then(PlannedLoss::single_region),
+        lost_keys: loss.named(|key| key.lost),
+        single_region_keys: loss.single_region(),
         may_lose: members.voters().through(change),
         former,
         loss,
@@ -116,7 +116,7 @@ pub async fn plan(client: &Client, members: &MemberList, node: NewNode) -> Resul
 /// Fails when more would be lost by now, or no majority answers.
 pub async fn apply(client: &Client, plan: &Plan) -> Result<()> {
     let NewNode { region, new_root_key, .. } = &plan.node;
-    let Some(agreed) = &plan.loss else { return exchange(client, plan, "").await };
+    let agreed = &plan.loss;
 
     // The Region compares hashes, so it also refuses a loss that has shrunk.
     let mut hash = agreed.hash.clone();
@@ -127,7 +127,9 @@ pub async fn apply(client: &Client, plan: &Plan) -> Result<()> {
         };
 
         let present = copies::loss_of_disk(client, &plan.through, region, *new_root_key).await?;
-        let Some(present) = present.filter(|present| present.hash != hash) else { return Err(refused) };
+        if present.hash == hash {
+            return Err(refused);
+        }
         present.check_within(agreed)?;
         hash = present.hash;
     }
@@ -212,8 +214,7 @@ impl Plan {
             ("Node then", format!("{} at {}", node.node_id, node.address)),
             ("Root key", node.root_key.clone()),
         ];
-        let unknown = || vec![("Would be lost", "unknown, the cluster runs an earlier version".to_owned())];
-        facts.extend(self.loss.as_ref().map_or_else(unknown, PlannedLoss::facts));
+        facts.extend(self.loss.facts());
         facts
     }
 }

@@ -98,6 +98,9 @@ struct Source {
 /// # Errors
 /// Fails when the backup is of another Region or cluster, or the Region has no majority.
 pub async fn plan(client: &Client, region: &RegionName, input: Input, options: Options) -> Result<Plan> {
+    // An unsupported version would ignore some of the options.
+    client.check_version(region).await?;
+
     let (mut sources, mut folder) = match input {
         Input::File(backup) => {
             let cluster = backup.signed.header.cluster(&backup.signed.end.signing_key_id);
@@ -229,7 +232,7 @@ pub async fn apply(client: &Client, plan: &Plan, identity: &BackupIdentity, entr
 pub async fn remaining_lack(client: &Client, region: &RegionName) -> Result<Option<crate::status::Finding>> {
     let deadline = Instant::now() + NOTICE_TIME;
     loop {
-        let findings = client.status_of(region).await?.verdict();
+        let findings = client.status_of(region).await?.findings;
         let lack = findings.into_iter().find(|finding| finding.name == Finding::INCOMPLETE);
         if lack.is_none() || Instant::now() >= deadline {
             return Ok(lack);

@@ -10,7 +10,7 @@ macro_rules! reported {
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum $name {
             $($(#[$variant_doc])* $variant,)+
-            /// A name from a later version, or an empty one from an earlier version.
+            /// A name from a later version.
             Unknown(String),
         }
 

@@ -108,7 +108,6 @@ pub async fn plan(client: &Client, region: &RegionName, expected: Option<&str>) 
         let text = format!("the new keys of {region} have the fingerprint {fingerprint}, not the one given");
         return Err(ClientError::failed(text));
     }
-    // Earlier versions do not report it, and then it may be new.
     let is_sealed_again = answer.sealing_key_is_new != Some(false);
     Ok(Finding::Planned(Box::new(Plan { region: region.clone(), fingerprint, is_sealed_again, answer, through })))
 }

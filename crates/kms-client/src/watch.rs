@@ -55,7 +55,7 @@ pub struct Watched {
     pub name: RegionName,
     /// Its status, or why it gave none.
     pub answer: Result<RegionStatus>,
-    /// Its counters; `None` if it does not answer, or refuses `Poll` as version 0.1 does.
+    /// Its counters; `None` if it does not answer, or refuses `Poll` to this operator.
     pub detail: Option<PollResponse>,
     /// When it began to answer, or to give no answer.
     pub since_ms: u64,
@@ -76,7 +76,7 @@ pub struct Rate {
     pub calls: u64,
     /// The failed ones.
     pub errors: u64,
-    /// The mean time of a call in microseconds; `None` without calls, and for a node of version 0.2.
+    /// The mean time of a call in microseconds; `None` without calls.
     pub latency_us: Option<u64>,
 }
 

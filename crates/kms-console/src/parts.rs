@@ -205,8 +205,8 @@ impl RegionLink {
             }
             Ok(status) if status.awaits_trust => Badge::warn("awaits trust"),
             Ok(status) if status.joining => Badge::warn("joining"),
-            Ok(status) if status.verdict().iter().any(|it| it.refuses_requests) => Badge::bad("refusing"),
-            Ok(status) if !status.verdict().is_empty() => Badge::warn("not healthy"),
+            Ok(status) if status.findings.iter().any(|it| it.refuses_requests) => Badge::bad("refusing"),
+            Ok(status) if !status.findings.is_empty() => Badge::warn("not healthy"),
             Ok(_) => Badge::good("up"),
         };
         Self { name, state }

@@ -51,9 +51,6 @@ impl Region {
             encryption_context: context(),
         };
         let answer = self.client().encrypt(request).await.map_err(|error| explained(&error))?.into_inner();
-        if answer.key_material_version == 0 {
-            return Err(Status::failed_precondition("the node runs Meridian 0.1, and the plugin needs 0.2 or later"));
-        }
         let (_plaintext, name) = self.decrypt(key, &answer.ciphertext_blob).await?;
         Ok((answer.ciphertext_blob, Material { name, version: answer.key_material_version }))
     }

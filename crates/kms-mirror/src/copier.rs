@@ -35,9 +35,7 @@ impl Sink for Copier {
     fn request(&mut self) -> Result<TailAuditRequest> {
         let mirror = match self.mirror.take() {
             Some(mirror) => mirror,
-            None => {
-                block_in_place(|| self.shared.directory.region(&self.region)).map_err(|error| self.explained(error))?
-            }
+            None => block_in_place(|| self.open())?,
         };
         let known =
             if self.has_parted { block_in_place(|| mirror.landmarks())? } else { Vec::from_iter(mirror.head()) };
@@ -46,7 +44,7 @@ impl Sink for Copier {
     }
 
     async fn take(&mut self, client: &Client, page: AuditPage) -> Result<bool> {
-        let position = position_of(&page).ok_or_else(|| failed("its version has no mirror; upgrade it"))?;
+        let position = position_of(&page).ok_or_else(|| failed("it has sent a page without a position"))?;
         let mut mirror = self.mirror.take().ok_or_else(|| failed("the copy is not open"))?;
         if std::mem::take(&mut self.is_first_page) {
             self.has_parted = !self.has_parted && mirror.head().is_some_and(|head| head != position);
@@ -55,7 +53,7 @@ impl Sink for Copier {
                 return Ok(false);
             }
         }
-        let lines = self.lines_of(page, &mut mirror)?;
+        let lines = self.lines_of(page)?;
         let before = mirror.folder().map(Path::to_owned).zip(mirror.head());
         block_in_place(|| mirror.add(&lines, self.shared.options.skips_damage))
             .map_err(|error| self.explained(error))?;
@@ -90,22 +88,22 @@ impl Copier {
         }
     }
 
-    /// Returns the lines of a page, and applies what it says about the format level.
-    fn lines_of(&self, page: AuditPage, mirror: &mut Mirror) -> Result<Vec<String>> {
+    fn open(&self) -> Result<Mirror> {
+        let mut mirror = self.shared.directory.region(&self.region).map_err(|error| self.explained(error))?;
+        mirror.allow_pieces(self.shared.options.retention);
+        mirror.allow_unique_names(Uuid::new_v4);
+        Ok(mirror)
+    }
+
+    /// Returns the lines of a page, and records their size and the Region's time.
+    fn lines_of(&self, page: AuditPage) -> Result<Vec<String>> {
         let mut lines = page.records;
         if !page.packed_records.is_empty() {
             lines = unpack_lines(&page.packed_records)
                 .map_err(|error| failed(format!("it has sent a page that cannot be decompressed: {error}")))?;
         }
-        if page.upkeep_time_ms.is_some() {
-            mirror.allow_pieces(self.shared.options.retention);
-        }
-        if page.allows_unique_names {
-            mirror.allow_unique_names(Uuid::new_v4);
-        }
 
         let mut progress = self.shared.progress.lock();
-        progress.allows_unique_names |= page.allows_unique_names;
         progress.bytes += lines.iter().map(|line| line.len() as u64).sum::<u64>();
         progress.upkeep_time = progress.upkeep_time.max(page.upkeep_time_ms.map(Timestamp::from_millis));
         Ok(lines)

@@ -53,10 +53,8 @@ pub enum OldPieces {
 struct Progress {
     /// Bytes of all records that were received.
     bytes: u64,
-    /// The latest time that a Region has reported; `None` until format level 10 is in force.
+    /// The latest time that a Region has reported; `None` before the first one.
     upkeep_time: Option<Timestamp>,
-    /// Whether format level 11 is in force.
-    allows_unique_names: bool,
 }
 
 /// What the copies of all Regions share.

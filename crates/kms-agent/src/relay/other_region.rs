@@ -189,7 +189,7 @@ impl Relay {
         }
     }
 
-    /// Asks a Region that does not report its keys, because it is older or a proxy removes the header.
+    /// Asks a Region that does not report its keys, because a proxy removes the header.
     async fn describe(&self, work: &Work, region: usize, named: &Named) -> Option<KeyArn> {
         let name = name_in(self.regions[region].name(), named.key.as_ref()?);
         let key = answer::described_key(&self.look_up(work, region, Rehearsal::describe(work, &name)).await?)?;

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use kms_audit::CheckpointCopy;
 use kms_proto::cluster::v1::{AuditFilePart, ReadAuditEvidenceRequest};
 use kms_types::RegionName;
-use tonic::{Code, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 /// What the Regions have reported.
 #[derive(Debug)]
@@ -61,15 +61,7 @@ pub async fn ask(client: &Client) -> Result<Reported, ClientError> {
 /// Reads a Region's copy of all checkpoints.
 pub(crate) async fn copy_of(client: &Client, region: &RegionName) -> Result<CheckpointCopy, ClientError> {
     let mut audit = client.audit(region)?;
-    let call = async {
-        audit.read_audit_evidence(ReadAuditEvidenceRequest {}).await.map_err(|status| match status.code() {
-            Code::Unimplemented => {
-                Status::unimplemented("its version cannot send its log; upgrade it, or use --data-dir")
-            }
-            _ => status,
-        })
-    };
-    let mut parts = client.ask(region, call).await?;
+    let mut parts = client.ask(region, audit.read_audit_evidence(ReadAuditEvidenceRequest {})).await?;
     let wrong = |reason: &str| ClientError::failed(format!("Region {region} sent invalid checkpoints: {reason}"));
     let (length, mut bytes) = (next_part(client, region, &mut parts).await?.map(|first| first.length), Vec::new());
     let length = length

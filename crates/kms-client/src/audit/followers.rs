@@ -200,7 +200,7 @@ impl Followers {
         let mut audit = client.audit(region)?;
         let mut pages = client.ask(region, async { audit.tail_audit(request).await.map_err(explained) }).await?;
         self.has_streamed.store(true, Ordering::Relaxed);
-        // Before version 0.4 a Region sends nothing while it is idle. Keep-alive still detects one that fails.
+        // The search for the first records can take long. Keep-alive detects a Region that fails meanwhile.
         let (mut patience, mut is_first) = (Duration::MAX, true);
         loop {
             let page = timeout(patience, pages.message()).await.map_err(|_elapsed| silent("is silent"))?;
@@ -230,7 +230,7 @@ pub fn resume_after(known: impl IntoIterator<Item = Head>) -> Option<AuditResump
     Some(AuditResumption { known: known.into_iter().map(position).collect() })
 }
 
-/// Returns the position of a page; `None` from a Region before version 0.4.
+/// Returns the position of a page; `None` for a page that only names missing records.
 pub fn position_of(page: &AuditPage) -> Option<Head> {
     head_of(page.position.as_ref()?)
 }

@@ -1,11 +1,10 @@
 //! A running Region as a source of the reader. The Region searches its own files, so that only matching records travel.
 
-use super::remote_volume::RemoteVolume;
 use super::{asked, head_of};
 use crate::{Client, ClientError, Result};
 use kms_audit::{
-    CallGroup, Day, Event, Extent, Filter, Folder, Found, Holder, Hole, LogFiles, LogName, LostEnd, Page, Pages,
-    RecordHash, Removed, Run, Sequences, Source, Tail,
+    CallGroup, Day, Event, Extent, Filter, Found, Holder, Hole, LostEnd, Page, Pages, RecordHash, Removed, Run,
+    Sequences, Source, Tail,
 };
 use kms_proto::cluster::v1 as pb;
 use kms_types::{RegionName, Timestamp};
@@ -13,7 +12,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use tonic::{Code, Response, Streaming};
+use tonic::{Response, Streaming};
 
 /// Most records that a Region sends for one request.
 const RECORDS_PER_REQUEST: u32 = 10_000;
@@ -24,56 +23,22 @@ struct Running {
     client: Client,
     region: RegionName,
     runtime: Handle,
-    /// The files of a Region before version 0.6, which does not describe its log and ignores ranges.
-    former_files: Option<LogFiles>,
     /// The last record that the Region had when it was opened. A search would otherwise sometimes find its own record.
     end: u64,
 }
 
-/// Asks a Region which records it has from a time on; `None` if its version cannot say.
-pub(super) async fn describe(client: &Client, region: &RegionName, from: Option<Timestamp>) -> Result<Option<Extent>> {
+/// Asks a Region which records it has from a time on.
+pub(super) async fn describe(client: &Client, region: &RegionName, from: Option<Timestamp>) -> Result<Extent> {
     let request = pb::DescribeAuditLogRequest { from_ms: from.map(Timestamp::millis), hash_of: None };
-    let mut audit = client.audit(region)?;
-    let call = async {
-        match audit.describe_audit_log(request).await {
-            // A Region refuses a call that it does not know in one of these ways.
-            Err(status) if matches!(status.code(), Code::Unimplemented | Code::PermissionDenied) => {
-                Ok(Response::new(None))
-            }
-            other => other.map(|response| response.map(Some)),
-        }
-    };
-
-    let Some(answer) = client.ask(region, call).await? else { return Ok(None) };
-    extent_of(answer).map(Some).ok_or_else(|| invalid(region))
+    let answer = client.ask(region, client.audit(region)?.describe_audit_log(request)).await?;
+    extent_of(answer).ok_or_else(|| invalid(region))
 }
 
-/// Returns a Region as a source, with the extent that it has described. Blocks.
-pub(super) fn source(
-    client: &Client,
-    region: &RegionName,
-    runtime: &Handle,
-    extent: Option<Extent>,
-    from: Option<Timestamp>,
-) -> io::Result<Source> {
-    let mut running = Running {
-        client: client.clone(),
-        region: region.clone(),
-        runtime: runtime.clone(),
-        former_files: None,
-        end: 0,
-    };
-    let extent = match extent {
-        Some(extent) => extent,
-        None => {
-            let volume = RemoteVolume::list(client, region, runtime, Arc::new(|_, _, _| ()))?;
-            let folder =
-                Folder::of_region(Arc::new(volume), LogName::new(client.cluster_id().clone(), region.clone()))?;
-            Extent::of(running.former_files.insert(folder.files), &folder.notes, &[], from)?
-        }
-    };
-    running.end = extent.runs.iter().map(|run| run.last.sequence).max().unwrap_or_default();
-    Ok(Source { is_own_log: true, extent, holder: Arc::new(running) })
+/// Returns a Region as a source, with the extent that it has described.
+pub(super) fn source(client: &Client, region: &RegionName, runtime: &Handle, extent: Extent) -> Source {
+    let end = extent.runs.iter().map(|run| run.last.sequence).max().unwrap_or_default();
+    let running = Running { client: client.clone(), region: region.clone(), runtime: runtime.clone(), end };
+    Source { is_own_log: true, extent, holder: Arc::new(running) }
 }
 
 /// Runs work on the runtime, and waits for it. Unlike `block_on`, this ends with an error when the runtime does.
@@ -88,9 +53,6 @@ pub(super) fn wait<T: Send + 'static>(
 
 impl Holder for Running {
     fn hash_of(&self, sequence: u64) -> io::Result<Option<RecordHash>> {
-        if let Some(files) = &self.former_files {
-            return files.hash_of(sequence);
-        }
         let Self { client, region, .. } = self.clone();
         let request = pb::DescribeAuditLogRequest { from_ms: None, hash_of: Some(sequence) };
         let answer = wait(&self.runtime, async move {
@@ -126,11 +88,7 @@ impl Holder for Running {
             ..Default::default()
         };
         let running = self.clone();
-        let tail = wait(&self.runtime, async move { running.last(request).await })?;
-
-        let mut tail = tail.map_err(io::Error::other)?;
-        tail.found.retain(|found| (range.first..=range.last).contains(&found.event.head.sequence));
-        Ok(tail)
+        wait(&self.runtime, async move { running.last(request).await })?.map_err(io::Error::other)
     }
 }
 
@@ -163,7 +121,7 @@ struct RemoteSearch {
 
 impl RemoteSearch {
     async fn next(&mut self) -> Result<Page> {
-        let Running { client, region, former_files, .. } = &self.running;
+        let Running { client, region, .. } = &self.running;
         let mut stream = match self.stream.take() {
             Some(stream) => stream,
             None => {
@@ -174,10 +132,10 @@ impl RemoteSearch {
 
         let Some(mut page) = self.running.next_page(&mut stream).await? else {
             // A Region also ends a stream that is not read for a while, so only its word shows that the search is complete.
-            if self.request.after.is_none() && former_files.is_none() {
+            if self.request.after.is_none() {
                 return Err(ClientError::unavailable(format!("Region {region} has ended the search early")));
             }
-            return Ok(Page { ended: self.request.after.is_none(), ..Page::default() });
+            return Ok(Page::default());
         };
         self.stream = Some(stream);
         self.request.after = page.next.take();

@@ -69,7 +69,7 @@ impl Sources {
                 async move { join_all(asked.iter().map(|region| region::describe(&asking, region, from))).await };
 
             for (region, extent) in regions.into_iter().zip(region::wait(runtime, extents)?) {
-                match extent.and_then(|extent| Ok(region::source(client, &region, runtime, extent, from)?)) {
+                match extent.map(|extent| region::source(client, &region, runtime, extent)) {
                     Ok(source) => drop(running.insert(LogName::new(client.cluster_id().clone(), region), source)),
                     Err(error) => opened.unanswered.push((region, error)),
                 }

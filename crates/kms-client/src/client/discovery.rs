@@ -40,7 +40,7 @@ impl Client {
         while let Ok(Some(ended)) = timeout_at(give_up, asking.next()).await {
             match ended {
                 Ok((region, Ok(Ok(answer)))) => answers.push((region, answer.into_inner())),
-                // An earlier version lacks the call, and a revoked certificate is refused everywhere.
+                // A revoked certificate is refused everywhere.
                 Ok((region, Ok(Err(status)))) if is_refusal(&ClientError::from_status(&region, &status)) => {}
                 Ok(_) | Err(_) => continue,
             }

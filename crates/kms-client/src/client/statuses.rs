@@ -1,6 +1,6 @@
 //! Asks Regions for their status, and so finds those that answer.
 
-use super::NOTICE_AFTER;
+use super::{NOTICE_AFTER, version};
 use crate::status::{RegionStatus, StatusAnswer, answered, any_answered, most_telling};
 use crate::{Client, ClientError, Event, Result, Role};
 use futures::StreamExt as _;
@@ -25,9 +25,9 @@ impl Client {
     /// Asks one Region for its status, once.
     ///
     /// # Errors
-    /// Fails when the Region does not answer.
+    /// Fails when the Region does not answer, or its version is too old.
     pub async fn status_of(&self, region: &RegionName) -> Result<RegionStatus> {
-        Ok(self.ask(region, self.operator(region)?.status(StatusRequest {})).await?.into())
+        version::checked(region, self.ask(region, self.operator(region)?.status(StatusRequest {})).await?)
     }
 
     /// Asks every Region at once for its status. Regions that take much longer than the others are given up. The
@@ -151,7 +151,7 @@ pub(crate) fn wait_for_silent(answered: Duration, timeout: Duration) -> Duration
 async fn ask_status(region: RegionName, mut operator: ClusterClient) -> StatusAnswer {
     let answer = loop {
         match operator.status(StatusRequest {}).await {
-            Ok(response) => break Ok(response.into_inner().into()),
+            Ok(response) => break version::checked(&region, response.into_inner()),
             Err(status) if is_passing(&status) => tokio::time::sleep(RETRY_PAUSE).await,
             Err(status) => break Err(ClientError::from_status(&region, &status)),
         }

@@ -6,7 +6,7 @@ use super::survey::Replica;
 use super::{Description, diff, grant_terms, policy_text};
 use crate::{Client, ClientError, ErrorKind, Result};
 use futures::future::join_all;
-use kms_proto::cluster::v1::{DescribeKeyRequest, GrantView, InspectKeyResponse};
+use kms_proto::cluster::v1::{DescribeKeyRequest, InspectKeyResponse};
 use kms_types::RegionName;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,10 +123,6 @@ impl Property {
     pub fn lines(self, copy: &InspectKeyResponse) -> Vec<String> {
         let described = copy.described.as_ref();
         let key = described.and_then(|described| described.key.as_ref());
-        let grant = |GrantView { grantee, operations, constraints }: &GrantView| {
-            let constraints: String = constraints.iter().flat_map(|constraint| ["; ", constraint]).collect();
-            format!("{grantee}: {}{constraints}", operations.join(", "))
-        };
         let mut lines: Vec<String> = match self {
             Self::State => key.map(|key| key.key_state.clone()).into_iter().collect(),
             Self::Description => described.map(|it| it.description.clone()).into_iter().collect(),
@@ -135,10 +131,9 @@ impl Property {
             Self::Policy => vec![copy.policy.clone()],
             // The first grants by ID are other ones in each Region.
             Self::Grants if copy.grant_count > copy.grants.len() as u64 => vec![format!("{} grants", copy.grant_count)],
-            Self::Grants => match &copy.properties {
-                Some(properties) => properties.grants.iter().map(grant_terms::text).collect(),
-                None => copy.grants.iter().map(grant).collect(),
-            },
+            Self::Grants => {
+                copy.properties.iter().flat_map(|properties| &properties.grants).map(grant_terms::text).collect()
+            }
         };
         lines.retain(|line| !line.is_empty());
         lines.sort();

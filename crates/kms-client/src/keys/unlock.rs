@@ -2,7 +2,6 @@
 
 use super::who_can::{self, Access};
 use crate::{Client, ClientError, ErrorKind, Result, serialise};
-use kms_core::control::FormatLevel;
 use kms_proto::cluster::v1::{
     KeyProperties, ListKeyAccessRequest, ListKeyPropertiesRequest, ProposedKey, UnlockKeyRequest,
 };
@@ -47,12 +46,8 @@ pub async fn plan(client: &Client, region: &RegionName, key: &str) -> Result<Pla
         return Err(ClientError::new(ErrorKind::InvalidArgument, text));
     }
 
-    // An earlier version would evaluate the present policy twice, and the plan would show no gains.
-    if client.status_of(region).await?.readable_format_level < Some(FormatLevel::STABLE.0) {
-        return Err(ClientError::failed(format!(
-            "{region} runs a version that cannot unlock keys; upgrade its node first"
-        )));
-    }
+    // An unsupported version would ignore `default_policy`, and the plan would show no gains.
+    client.check_version(region).await?;
 
     let described = super::describe_in(client, region, key).await?;
     let summary = described.key;

@@ -1,15 +1,14 @@
 //! The fingerprints of the Regions' root keys, principals files and recipients.
 
 use super::MemberList;
-use crate::{Client, ClientError, Result};
+use crate::{Client, Result};
 use futures::future::join_all;
 use kms_core::control::{ClusterFingerprints, FileKind};
 use kms_proto::cluster::v1::{ListFingerprintsRequest, RegionFingerprints};
 use kms_types::RegionName;
-use tonic::Code;
 
 /// Asks every member that answers. A Region's own answer takes precedence over the control log, where a change arrives
-/// later. Regions of earlier versions report nothing.
+/// later.
 ///
 /// # Errors
 /// Fails when the Region that has listed the members does not answer.
@@ -37,11 +36,6 @@ pub async fn fingerprints(client: &Client, members: &MemberList) -> Result<Clust
 }
 
 pub(super) async fn ask(client: &Client, region: &RegionName) -> Result<Vec<RegionFingerprints>> {
-    let mut service = client.members(region)?;
-    match tokio::time::timeout(client.answer_timeout(), service.list_fingerprints(ListFingerprintsRequest {})).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner().fingerprints),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(Vec::new()),
-        Ok(Err(status)) => Err(ClientError::from_status(region, &status)),
-        Err(_elapsed) => Err(ClientError::silence(region)),
-    }
+    let answer = client.ask(region, client.members(region)?.list_fingerprints(ListFingerprintsRequest {})).await?;
+    Ok(answer.fingerprints)
 }

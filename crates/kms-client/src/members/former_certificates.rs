@@ -4,9 +4,8 @@
 //! interrupted one. With a revoked certificate a node can still learn that it is a former member, but cannot vote.
 
 use super::{Member, MemberList, Reader, fingerprints};
-use crate::status::answered;
 use crate::{Client, Result, Standing, operators};
-use kms_core::control::{FileKind, FormatLevel, NodeCertificate};
+use kms_core::control::{FileKind, NodeCertificate};
 use kms_types::{CertificateId, RegionName};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,9 +25,6 @@ pub enum Revocation {
     Done(BTreeSet<CertificateId>),
     /// These stay valid, because the cluster needs a former node's vote.
     AwaitsVote(BTreeSet<CertificateId>),
-    /// These stay valid, because every Region runs an earlier version. None of them would stop a former node that has a
-    /// revoked certificate.
-    AwaitsUpgrade(BTreeSet<CertificateId>),
 }
 
 /// The certificates that former nodes may still use.
@@ -79,10 +75,6 @@ pub async fn revoke_former(
     let serials = still_valid(client, serials).await?;
     if serials.is_empty() {
         return Ok(Revocation::Done(serials));
-    }
-    let statuses = client.statuses().await?;
-    if !answered(&statuses).any(|(_, status)| status.readable_format_level >= Some(FormatLevel::STABLE.0)) {
-        return Ok(Revocation::AwaitsUpgrade(serials));
     }
 
     let deadline = Instant::now() + VOTE_TIMEOUT;

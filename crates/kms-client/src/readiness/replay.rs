@@ -85,9 +85,7 @@ pub(super) async fn without<'a>(
 
     forecast.is_unavailable |= failures.values().chain(read.as_ref().err()).any(ClientError::is_unavailable);
     forecast.gaps.extend(gaps);
-    forecast.gaps.extend(failures.values().map(|error| {
-        format!("A Region did not replay the calls. {error}. It must answer, and run version 0.5 or later.")
-    }));
+    forecast.gaps.extend(failures.values().map(|error| format!("A Region did not replay the calls. {error}.")));
     forecast.read.push(period);
 }
 

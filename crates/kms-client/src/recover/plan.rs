@@ -29,9 +29,6 @@ pub struct Plan {
     pub lost_entries: Vec<(String, u64)>,
     /// Keys whose primary Region is lost, or of whose material no survivor has a usable copy.
     pub keys: Vec<AffectedKey>,
-    /// Whether [`crate::failover`] can move them afterwards. That needs a finished upgrade.
-    #[serde(skip)]
-    pub can_leave_regions: bool,
 }
 
 /// A member of the new group.
@@ -121,7 +118,6 @@ impl Plan {
             entries_known_lost: group.lost_entries().map(|(_, entries)| entries).max().unwrap_or(0),
             lost_entries: group.lost_entries().map(|(member, entries)| (member.region.clone(), entries)).collect(),
             keys: keys.collect(),
-            can_leave_regions: false,
         }
     }
 

@@ -104,7 +104,8 @@ pub(super) async fn sources(
 
     let is_own = |signed: &Signed| own_keys.contains(&signed.end.signing_key_id);
     let clusters = clusters_in(&folder, |signed| options.new_cluster && !is_own(signed));
-    let restored_from = restored_from(client, region).await?.filter(|_| !options.second_cluster).unwrap_or_default();
+    let restored_from =
+        if options.second_cluster { ClusterKeys::default() } else { restored_from(client, region).await? };
     let later_generations = &status.second_writer_generations;
     let choice = Choice { named: options.source_cluster, restored_from: &restored_from, later_generations };
     let chosen = choice.among(&clusters)?;
@@ -184,9 +185,8 @@ pub(super) async fn confirm(
     facts: Option<&FolderFacts>,
 ) -> Result<()> {
     let status = describe(client, region, Vec::new()).await?;
-    // A Region with a folder counts only the files of a folder. An earlier version without one counts nothing.
-    let counts = if status.status.is_some() { facts.is_some() } else { status.restored_from.is_some() };
-    if !counts {
+    // A Region with a folder counts only the files of a folder.
+    if status.status.is_some() && facts.is_none() {
         return Ok(());
     }
 
@@ -208,10 +208,10 @@ pub(super) async fn confirm(
     Ok(())
 }
 
-/// Returns the lost cluster that the Region's cluster was restored from; `None` if the Region runs an earlier version.
-async fn restored_from(client: &Client, region: &RegionName) -> Result<Option<ClusterKeys>> {
-    let keys = describe(client, region, Vec::new()).await?.restored_from;
-    Ok(keys.map(|keys| ClusterKeys(keys.short_ids.into_iter().map(ShortKeyId).collect())))
+/// Returns the lost cluster that the Region's cluster was restored from; without keys if there is none.
+async fn restored_from(client: &Client, region: &RegionName) -> Result<ClusterKeys> {
+    let keys = describe(client, region, Vec::new()).await?.restored_from.unwrap_or_default();
+    Ok(ClusterKeys(keys.short_ids.into_iter().map(ShortKeyId).collect()))
 }
 
 async fn describe(

@@ -3,7 +3,6 @@
 use crate::members::{Progress, Supervision};
 use crate::status::answered;
 use crate::{Client, ClientError, FolderState, Result, Role};
-use kms_core::control::FormatLevel;
 use kms_core::verdict::Finding;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
@@ -37,8 +36,7 @@ pub async fn found_again(client: &Client, unfounded: &[RegionName]) -> Result<()
             address: client.address_of(&region).unwrap_or_default().to_owned(),
             witness: status.role == Role::Witness,
         });
-        // An earlier version ignores the members, and may refuse the call.
-        if !unfounded.contains(&region) && status.readable_format_level >= Some(FormatLevel::APPLICATIONS.0) {
+        if !unfounded.contains(&region) {
             others.push(region);
         }
     }

@@ -204,23 +204,11 @@ impl Sending<'_> {
             ..content
         };
         let mut service = self.client.backup(region)?;
-        let answer = if changes {
-            self.client.change(region, service.restore_keys(request)).await?
+        if changes {
+            self.client.change(region, service.restore_keys(request)).await
         } else {
-            self.client.change(region, service.plan_restore(request)).await?
-        };
-        if !answer.merges {
-            let text =
-                format!("{region} runs an earlier version; upgrade it, or restore with the command of that version");
-            return Err(ClientError::failed(text));
+            self.client.change(region, service.plan_restore(request)).await
         }
-        let names_successor = self.options.answers.values().any(|it| *it != Answer::SameReplica);
-        let option = names_successor.then_some("--replicated-again").or(self.options.preference.map(|_| "--prefer"));
-        if let Some(option) = option.filter(|_| !answer.compares_replicas) {
-            let text = format!("{region} runs an earlier version, which would ignore {option}; upgrade it");
-            return Err(ClientError::failed(text));
-        }
-        Ok(answer)
     }
 
     fn lost_imports(&self, key: &KeyBackup) -> impl Iterator<Item = LostImport> {

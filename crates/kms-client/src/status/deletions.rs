@@ -9,7 +9,11 @@ pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
 }
 
 fn sentence(status: &RegionStatus) -> Option<String> {
-    let count = status.keys_pending_deletion.filter(|count| *count > 0)?;
+    let count = status.keys_pending_deletion;
+    if count == 0 {
+        return None;
+    }
+
     let (region, keys) = (&status.region, counted(grouped(count), "key"));
     let next = match &status.next_deletion {
         Some(next) => format!(" The next one is {}, at {}.", next.key_id, time(next.at_ms)),

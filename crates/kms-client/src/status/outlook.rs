@@ -57,7 +57,7 @@ impl Outlook {
             group,
             redundancy,
             single_region_keys: answered.iter().map(|status| status.single_region_key_count).sum(),
-            findings: answered.iter().flat_map(|status| status.verdict()).collect(),
+            findings: answered.iter().flat_map(|status| status.findings.clone()).collect(),
             unhealthy: verdict::problem(answers),
             is_founding_in_doubt: verdict::is_founding_in_doubt(answers),
             joining: of_regions(&|status| status.joining),
@@ -255,7 +255,7 @@ mod tests {
     #[test]
     fn shared_changes_work_only_in_the_regions_that_can_commit() {
         let finding = Finding { name: "cannot-commit".to_owned(), ..Finding::default() };
-        let one = outlook_of(&answers(|statuses| statuses[1].findings = Some(vec![finding.clone()])));
+        let one = outlook_of(&answers(|statuses| statuses[1].findings = vec![finding.clone()]));
         assert_eq!(one.group.headline(), "Shared changes work, but not in eu-west-1.");
         assert!(one.group.commits() && one.problem().unwrap().contains("eu-west-1 (cannot-commit)"));
 
@@ -274,7 +274,7 @@ mod tests {
             let finding = Finding { name: "not-founded".to_owned(), next_step, ..Finding::default() };
             let mut answers = answers(|statuses| {
                 statuses[0].applied_index = applied_index;
-                statuses[2].findings = Some(vec![finding.clone()]);
+                statuses[2].findings = vec![finding.clone()];
             });
             verdict::advise_empty_nodes(&mut answers);
             outlook_of(&answers).warnings().concat()
@@ -288,6 +288,7 @@ mod tests {
         let outlook = outlook_of(&answers(|statuses| {
             statuses[0].peers[0].joining = true;
             statuses[1].joining = true;
+            statuses[1].findings = vec![Finding { name: "no-vote".to_owned(), ..Finding::default() }];
         }));
         assert_eq!(outlook.group.spare(), Some(0));
         assert!(outlook.problem().unwrap().contains("eu-west-1"));
@@ -308,12 +309,6 @@ mod tests {
     #[test]
     fn the_vote_of_a_replaced_node_counts_until_it_is_taken_out() {
         assert_eq!(outlook_of(&answers(|statuses| statuses[0].former_voters = 1)).group.spare(), Some(0));
-    }
-
-    #[test]
-    fn a_region_that_waits_for_trust_is_a_problem() {
-        let outlook = outlook_of(&answers(|statuses| statuses[2].awaits_trust = true));
-        assert!(outlook.problem().unwrap().contains("ap-southeast-1 (new-keys)"));
     }
 
     #[test]
@@ -349,7 +344,6 @@ mod tests {
     #[test]
     fn without_a_majority_the_next_step_is_recover_and_not_promote() {
         let mut answers = answers(|statuses| {
-            statuses[0].readable_format_level = Some(u32::MAX);
             statuses[0].keys_by_unreachable_primary.insert(REGIONS[1].to_owned(), 2);
             statuses[0].peers[0].reachable = false;
             statuses[2].peers[1].reachable = false;
@@ -371,11 +365,22 @@ mod tests {
     }
 
     #[test]
-    fn missing_material_is_a_problem_and_a_missing_import_is_none() {
+    fn a_finding_is_a_problem_and_is_named_with_the_way_out() {
+        let finding = Finding {
+            name: "new-keys".to_owned(),
+            cause: "ap-southeast-1 has new keys.".to_owned(),
+            next_step: "Confirm them.".to_owned(),
+            ..Finding::default()
+        };
+        let outlook = outlook_of(&answers(|statuses| statuses[2].findings = vec![finding.clone()]));
+        assert!(outlook.problem().unwrap().contains("ap-southeast-1 (new-keys)"));
+        assert!(outlook.sentences().join("\n").contains("ap-southeast-1 has new keys. Confirm them."));
+    }
+
+    #[test]
+    fn a_missing_import_is_no_problem() {
         let waiting = answers(|statuses| statuses[2].keys_behind = 1);
         assert_eq!(outlook_of(&waiting).problem(), None);
-        let behind = answers(|statuses| statuses[2].keys_not_installed = 4);
-        assert!(outlook_of(&behind).problem().unwrap().contains("ap-southeast-1 (missing-material)"));
     }
 
     #[test]
@@ -417,24 +422,11 @@ mod tests {
     #[test]
     fn an_upgrade_that_is_not_finished_is_reported_and_no_problem() {
         let outlook = outlook_of(&answers(|statuses| {
-            (statuses[0].format_level, statuses[0].readable_format_level) = (Some(5), Some(6));
+            (statuses[0].format_level, statuses[0].readable_format_level) = (Some(11), Some(12));
         }));
         let sentences = outlook.sentences().join("\n");
-        assert!(sentences.contains("format level 5 is in force, and 6 is the latest"), "{sentences}");
+        assert!(sentences.contains("format level 11 is in force, and 12 is the latest"), "{sentences}");
         assert_eq!(outlook.problem(), None);
         assert!(!outlook_of(&answers(|_| ())).sentences().join("\n").contains("upgrade"));
-    }
-
-    #[test]
-    fn a_restored_region_is_named_with_the_way_out() {
-        let outlook = outlook_of(&answers(|statuses| {
-            statuses[1].joining = true;
-            statuses[1].doubt = Some(Doubt::OlderStore);
-            statuses[1].doubt_reason = Some("its store may be an older copy".to_owned());
-        }));
-        let sentences = outlook.sentences().join("\n");
-        let wanted = "eu-west-1 takes no part in elections: its store may be an older copy. If the cluster was restored as a \
-                      whole, run `meridian region accept-restored`.";
-        assert!(sentences.contains(wanted), "{sentences}");
     }
 }

@@ -2,13 +2,12 @@
 
 use super::{StatusAnswer, group};
 use crate::text;
-use kms_core::control::FormatLevel;
 use std::collections::BTreeMap;
 
 /// Returns their number by Region, as the best informed Region has counted; `None` if none can tell.
 pub(crate) fn unreachable(answers: &[StatusAnswer]) -> Option<&BTreeMap<String, u64>> {
     let best = group::best_informed(answers).filter(|best| best.doubt.is_none())?;
-    (best.readable_format_level >= Some(FormatLevel::COPIES.0)).then_some(&best.keys_by_unreachable_primary)
+    Some(&best.keys_by_unreachable_primary)
 }
 
 /// Returns a sentence for each such Region, with the command that helps.

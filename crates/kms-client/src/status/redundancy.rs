@@ -4,7 +4,6 @@ use super::{StatusAnswer, group};
 use crate::copies::{self, Copies, EnabledCopies};
 use crate::text::list_of;
 use crate::{Client, ClientError, Result};
-use kms_core::control::FormatLevel;
 
 /// The usable copies as one Region has counted them, or why they are unknown.
 pub(super) struct Redundancy(pub(super) Result<Copies>);
@@ -17,9 +16,7 @@ impl Redundancy {
 
     /// Returns how many Regions may be lost; `None` if that is unknown or no key counts.
     pub(super) fn spare(&self) -> Option<u64> {
-        let counted = self.0.as_ref().ok()?;
-        let least = counted.enabled.as_ref().map_or(counted.least_copies, |enabled| enabled.least);
-        Some(least?.saturating_sub(1))
+        Some(self.0.as_ref().ok()?.enabled.least?.saturating_sub(1))
     }
 
     pub(super) fn sentences(&self) -> Vec<String> {
@@ -45,14 +42,11 @@ impl Redundancy {
             ));
         }
         if sentences.is_empty() {
-            sentences.push(match &counted.enabled {
-                Some(enabled) if enabled.partly_disabled_count > 0 || enabled.disabled_count > 0 => {
-                    enabled_headline(enabled.least)
-                }
-                _ => headline(counted.least_copies),
-            });
+            let EnabledCopies { least, partly_disabled_count, disabled_count, .. } = counted.enabled;
+            let has_disabled = partly_disabled_count > 0 || disabled_count > 0;
+            sentences.push(if has_disabled { enabled_headline(least) } else { headline(counted.least_copies) });
         }
-        sentences.extend(counted.enabled.iter().flat_map(about_disabled_keys));
+        sentences.extend(about_disabled_keys(&counted.enabled));
         sentences
     }
 }
@@ -61,9 +55,6 @@ async fn count(client: &Client, answers: &[StatusAnswer]) -> Result<Copies> {
     let best = group::best_informed(answers).ok_or_else(|| ClientError::unavailable("no Region answers"))?;
     if best.doubt.is_some() && best.key_set_count == 0 {
         return Err(ClientError::unavailable("no Region that answers is up to date"));
-    }
-    if best.readable_format_level < Some(FormatLevel::COPIES.0) {
-        return Ok(Copies { least_copies: best.least_living_holders, ..Copies::default() });
     }
     copies::count(client, &client.known(&best.region)?).await
 }

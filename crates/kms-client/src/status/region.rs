@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 pub struct RegionStatus {
     /// The Region's name.
     pub region: String,
-    /// What is wrong with it; `None` for a node from before 0.4. [`Self::verdict`] covers both.
-    pub findings: Option<Vec<Finding>>,
+    /// What is wrong with it, worst first.
+    pub findings: Vec<Finding>,
     /// The further findings that it gets when the upgrade is finished.
     #[serde(skip)]
     pub upcoming_findings: Vec<Finding>,
@@ -94,8 +94,8 @@ pub struct RegionStatus {
     pub held_date_count: u64,
     /// Keys that the control log no longer names it for, and that wait for their return or their destruction.
     pub keys_set_aside: u64,
-    /// Keys that wait for their deletion; `None` if its version does not count them.
-    pub keys_pending_deletion: Option<u64>,
+    /// Keys that wait for their deletion.
+    pub keys_pending_deletion: u64,
     /// The earliest of these deletions that has a date and is not held.
     pub next_deletion: Option<ScheduledDeletion>,
     /// Its files that are not those of the other Regions, or not its latest.
@@ -241,8 +241,7 @@ impl From<pb::StatusResponse> for RegionStatus {
     fn from(status: pb::StatusResponse) -> Self {
         let doubt = non_empty(status.doubt).map(Doubt::from);
         let doubt_reason = doubt.is_some().then_some(status.doubt_reason);
-        let upcoming = status.verdict.iter().flat_map(|verdict| &verdict.upcoming_findings);
-        let upcoming_findings = upcoming.cloned().map(Finding::from).collect();
+        let verdict = status.verdict.unwrap_or_default();
         let audit = AuditStatus {
             state: status.audit_state,
             refusal: non_empty(status.audit_refusal),
@@ -275,8 +274,8 @@ impl From<pb::StatusResponse> for RegionStatus {
             doubt,
             doubt_reason,
             awaits_trust: status.awaits_trust,
-            upcoming_findings,
-            findings: status.verdict.map(|it| it.findings.into_iter().map(Finding::from).collect()),
+            upcoming_findings: verdict.upcoming_findings.into_iter().map(Finding::from).collect(),
+            findings: verdict.findings.into_iter().map(Finding::from).collect(),
             key_count: status.key_count,
             multi_region_key_count: status.multi_region_key_count,
             single_region_key_count: status.single_region_key_count,
@@ -294,7 +293,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             accounts: status.accounts,
             held_date_count: status.held_date_count,
             keys_set_aside: status.set_aside_count,
-            keys_pending_deletion: status.keys_pending_deletion,
+            keys_pending_deletion: status.keys_pending_deletion.unwrap_or_default(),
             next_deletion: status.next_deletion.map(|it| ScheduledDeletion { key_id: it.key_id, at_ms: it.at_ms }),
             file_differences: status.file_differences.into_iter().map(FileDifference::from).collect(),
             reload_faults: status.reload_faults,

@@ -1,4 +1,4 @@
-//! Settings that differ between the Regions that answer. Regions of earlier versions report none.
+//! Settings that differ between the Regions that answer.
 
 use super::{StatusAnswer, answered};
 use crate::Role;

@@ -31,7 +31,6 @@ fn round_trip_ms(from: &RegionStatus, to: &RegionStatus) -> Option<u64> {
     Some(peer.round_trip_us / 1_000)
 }
 
-/// Returns `None` for a Region of an earlier version, which reports no settings.
 fn heartbeat_ms(status: &RegionStatus) -> Option<u64> {
     status.settings.get("raft.heartbeat_ms")?.parse().ok()
 }

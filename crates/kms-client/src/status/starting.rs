@@ -25,13 +25,13 @@ pub(super) fn is_starting(answers: &[StatusAnswer]) -> bool {
 }
 
 fn shows_fault(status: &RegionStatus) -> bool {
-    status.verdict().iter().any(|finding| !finding.is_part_of_start)
+    status.findings.iter().any(|finding| !finding.is_part_of_start)
         || status.store_lost_at_ms.is_some()
         || status.peers.iter().any(|peer| !peer.reachable && peer.last_seen_ms.is_some())
 }
 
 fn is_unsettled(status: &RegionStatus) -> bool {
-    status.verdict().iter().any(|finding| finding.is_part_of_start)
+    status.findings.iter().any(|finding| finding.is_part_of_start)
         || status.leader_region.is_empty()
         || status.peers.iter().any(|peer| peer.joining || peer.last_seen_ms.is_none())
         || status.backup_folder.as_ref().is_some_and(|it| it.state == FolderState::Opening && it.refusal.is_some())
@@ -49,7 +49,7 @@ pub(super) fn sentence(answers: &[StatusAnswer]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::{BackupFolder, Status};
+    use crate::status::{BackupFolder, Finding, Status};
     use kms_types::RegionName;
 
     /// Judges three new Regions that have run for a second.
@@ -59,9 +59,10 @@ mod tests {
             uptime_ms: 1_000,
             joining: true,
             doubt: Some(Doubt::NewDisk),
+            findings: vec![Finding { name: "no-vote".to_owned(), is_part_of_start: true, ..Finding::default() }],
             identity_lease_ms: Some(3_600_000),
             format_level: Some(1),
-            readable_format_level: Some(8),
+            readable_format_level: Some(12),
             backup_folder: Some(BackupFolder {
                 state: FolderState::Opening,
                 refusal: Some("no signing key yet".to_owned()),

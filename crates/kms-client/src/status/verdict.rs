@@ -1,9 +1,7 @@
 //! The findings that Regions report about themselves.
 
 use super::{RegionStatus, StatusAnswer, answered};
-use crate::Doubt;
-use kms_core::control::FileKind;
-use kms_core::verdict::{self, Condition, Distrust, Folder, Trust};
+use kms_core::verdict;
 use kms_proto::cluster::v1 as pb;
 use serde::Serialize;
 
@@ -37,16 +35,14 @@ impl Finding {
 }
 
 impl RegionStatus {
-    /// Returns what is wrong with the Region, worst first. A node from before 0.4 is judged here, by the same rules.
+    /// Returns a copy of its findings.
     pub fn verdict(&self) -> Vec<Finding> {
-        let judged =
-            || verdict::findings(&self.condition()).into_iter().map(|it| pb::Finding::from(it).into()).collect();
-        self.findings.clone().unwrap_or_else(judged)
+        self.findings.clone()
     }
 
     /// Returns whether the Region has a finding of this name.
     pub fn has_finding(&self, name: &str) -> bool {
-        self.verdict().iter().any(|finding| finding.name == name)
+        self.findings.iter().any(|finding| finding.name == name)
     }
 
     /// Returns whether the Region reports that it can make no shared change, also before the upgrade is finished.
@@ -54,45 +50,12 @@ impl RegionStatus {
         let name = verdict::Finding::CANNOT_COMMIT;
         self.has_finding(name) || self.upcoming_findings.iter().any(|finding| finding.name == name)
     }
-
-    /// Returns what an earlier version reports of its condition.
-    fn condition(&self) -> Condition {
-        let reason = self.doubt_reason.clone().unwrap_or_default();
-        let distrust = match &self.doubt {
-            None => self.joining.then_some(Distrust::Joining),
-            Some(Doubt::NewDisk) => Some(Distrust::NewDisk(reason)),
-            Some(Doubt::OlderStore) => Some(Distrust::OlderStore(reason)),
-            Some(_) => Some(Distrust::StateDiffers(reason)),
-        };
-        let folder = self.backup_folder.as_ref().map(|it| Folder {
-            directory: it.directory.clone(),
-            write_fault: it.refusal.clone().filter(|_| it.state == crate::FolderState::Failed),
-            full_backup_fault: it.full_backup_fault.clone(),
-            lacks_changes: it.waits && it.refusal.is_none(),
-            waits: it.waits,
-            has_unmerged_files: !it.unrestored_generations.is_empty(),
-            ..Folder::default()
-        });
-        Condition {
-            region: self.region.clone(),
-            distrust,
-            trust: if self.awaits_trust { Trust::NewSealingKey } else { Trust::Confirmed },
-            audit_refusal: self.audit.refusal.clone(),
-            keys_without_material: self.keys_not_installed,
-            is_lease_over: self.identity_lease_ms.is_some()
-                && !self.identity_lease_holds
-                && !super::group::is_blank(self),
-            folder,
-            has_former_root_key: self.file_differences.iter().any(|it| it.kind == FileKind::RootKey.as_str()),
-            ..Condition::default()
-        }
-    }
 }
 
 /// Names the Regions that have findings; `None` if none has.
 pub(super) fn problem(answers: &[StatusAnswer]) -> Option<String> {
     let named = answered(answers).filter_map(|(region, status)| {
-        let mut names: Vec<String> = status.verdict().into_iter().map(|finding| finding.name).collect();
+        let mut names: Vec<&str> = status.findings.iter().map(|finding| finding.name.as_str()).collect();
         names.dedup();
         (!names.is_empty()).then(|| format!("{region} ({})", names.join(", ")))
     });
@@ -113,7 +76,7 @@ pub(super) fn advise_empty_nodes(answers: &mut [StatusAnswer]) {
 
     for status in answers.iter_mut().filter_map(|(_, answer)| answer.as_mut().ok()) {
         let region = &status.region;
-        for finding in status.findings.iter_mut().flatten() {
+        for finding in &mut status.findings {
             if finding.name == verdict::Finding::NOT_FOUNDED {
                 finding.next_step = format!(
                     "The cluster still exists in {living}, but has not reached this node. Mount its data volume if it has \

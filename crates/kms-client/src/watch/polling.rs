@@ -1,6 +1,7 @@
 //! Polls one Region.
 
 use super::{Rate, State, now_ms};
+use crate::client::version;
 use crate::status::RegionStatus;
 use crate::{Client, ErrorKind, Result};
 use kms_proto::cluster::v1::{PollRequest, PollResponse};
@@ -23,12 +24,12 @@ struct Counters {
     read_at: Instant,
     calls: u64,
     errors: u64,
-    time_us: Option<u64>,
+    time_us: u64,
 }
 
 impl Counters {
     fn of(detail: &PollResponse) -> Self {
-        Self { read_at: Instant::now(), calls: detail.calls, errors: detail.errors, time_us: detail.calls_time_us }
+        Self { read_at: Instant::now(), calls: detail.calls, errors: detail.errors, time_us: detail.calls_time_us() }
     }
 }
 
@@ -75,7 +76,9 @@ async fn ask(
 ) -> Result<(RegionStatus, Option<PollResponse>)> {
     if !*refuses_poll {
         match client.ask(region, client.inspection(region)?.poll(PollRequest {})).await {
-            Ok(mut detail) => return Ok((detail.status.take().unwrap_or_default().into(), Some(detail))),
+            Ok(mut detail) => {
+                return Ok((version::checked(region, detail.status.take().unwrap_or_default())?, Some(detail)));
+            }
             Err(error) if error.kind() == ErrorKind::Failed => {}
             Err(error) => return Err(error),
         }
@@ -95,7 +98,7 @@ fn rate(last: &mut Option<Counters>, now: Option<Counters>) -> Option<Rate> {
     // Rounded up, so that a single error is visible.
     let per_second = |count: u64| count.saturating_mul(1_000).div_ceil(millis);
     let (calls, errors) = (after.calls.checked_sub(before.calls)?, after.errors.checked_sub(before.errors)?);
-    let time_us = after.time_us.zip(before.time_us).and_then(|(after, before)| after.checked_sub(before));
+    let time_us = after.time_us.checked_sub(before.time_us);
     Some(Rate {
         calls: per_second(calls),
         errors: per_second(errors),
@@ -114,11 +117,10 @@ mod tests {
             let read_at = start + Duration::from_secs(seconds);
             rate(&mut last, Some(Counters { read_at, calls, errors: 0, time_us })).map(|it| (it.calls, it.latency_us))
         };
-        assert_eq!(read(0, 100, Some(900_000)), None);
-        assert_eq!(read(1, 105, Some(901_000)), None);
-        assert_eq!(read(2, 110, Some(905_000)), Some((5, Some(500))));
-        assert_eq!(read(4, 110, Some(905_000)), Some((0, None)), "no calls");
-        assert_eq!(read(6, 2, None), None, "a restart");
-        assert_eq!(read(8, 4, None), Some((1, None)), "version 0.2");
+        assert_eq!(read(0, 100, 900_000), None);
+        assert_eq!(read(1, 105, 901_000), None);
+        assert_eq!(read(2, 110, 905_000), Some((5, Some(500))));
+        assert_eq!(read(4, 110, 905_000), Some((0, None)), "no calls");
+        assert_eq!(read(6, 2, 100), None, "a restart");
     }
 }

@@ -61,7 +61,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
     let (query, all) = (&visit.query, &visit.snapshot.regions);
     let wanted = query.get("region");
     let regions: Vec<&Watched> = all.iter().filter(|it| wanted.is_empty() || it.name.as_str() == wanted).collect();
-    let Records { mut records, failures } = match filter(query, &visit.snapshot) {
+    let Records { records, failures } = match filter(query, &visit.snapshot) {
         Ok(filter) => visit.connection.feeds.read(
             &visit.connection.client,
             visit.app.options.mirror.as_deref(),
@@ -70,11 +70,6 @@ pub(crate) async fn show(visit: Visit) -> Response {
         ),
         Err(reason) => Records { records: Vec::new(), failures: vec![reason] },
     };
-    // A Region of version 0.1 ignores this filter.
-    let request = query.get("request");
-    let has_id =
-        |event: &Event| [&event.request_id, &event.aws_request_id].into_iter().flatten().any(|id| id == request);
-    records.retain(|(event, _)| request.is_empty() || has_id(event));
     let mut arguments = vec!["audit", "search", "--online"];
     arguments.extend(
         FILTERS.iter().flat_map(|(name, flag)| Some([*flag, query.get(name)]).filter(|it| !it[1].is_empty())).flatten(),

@@ -118,8 +118,16 @@ impl Operator<'_> {
     async fn add_rule(&self, Rule { name, tag, keys, allow }: &Rule) -> anyhow::Result<()> {
         let Self { client, region, .. } = self;
         let mut residency = client.residency(region)?;
-        let present = client.ask(region, residency.get_rules(pb::GetResidencyRulesRequest::default())).await?;
-        let mut rules = present.rules;
+        let mut rules = Vec::new();
+        let present = loop {
+            let request = pb::GetResidencyRulesRequest { paged: true, first_rule: u32::try_from(rules.len())? };
+            let mut page = client.ask(region, residency.get_rules(request)).await?;
+            rules.append(&mut page.rules);
+            if !page.truncated {
+                break page;
+            }
+        };
+
         if rules.iter().any(|rule| rule.name == *name) {
             return Ok(());
         }

@@ -54,10 +54,7 @@ impl GrantPlanner<'_> {
         uncopied.append(&mut self.withhold_doubtful(to, &mut wanted, draft));
 
         let count = counted(wanted.len(), "grant");
-        if !wanted.is_empty() && self.known.of(to).is_earlier_version {
-            draft.failures.push(format!("{count} cannot be copied until the node of {to} is upgraded."));
-            uncopied.append(&mut wanted);
-        } else if !wanted.is_empty() && !matches!(state, "Enabled" | "Updating") {
+        if !wanted.is_empty() && !matches!(state, "Enabled" | "Updating") {
             self.add_gap(format!("{count} cannot be created while the replica is {state}."), draft);
             uncopied.append(&mut wanted);
         }

@@ -89,15 +89,7 @@ pub(super) async fn plan(client: &Client, request: &Request, replicas: &Replicas
 
 impl KeyPlanner<'_> {
     async fn add_region(&mut self, to: &str, is_target: bool) -> Result<()> {
-        let GrantPlanner { options, known, sources, .. } = self.grants;
-        if options.revocations && known.of(to).is_earlier_version {
-            self.leave_out(
-                to,
-                Omission::Failure,
-                format!("The revocations of {to} are unknown until its node is upgraded."),
-            );
-        }
-
+        let GrantPlanner { options, sources, .. } = self.grants;
         let mut steps = if is_target || options.revocations { self.grants.revocations(to) } else { Vec::new() };
         let mut copied_from = Vec::new();
         let mut copied_grants = BTreeSet::new();

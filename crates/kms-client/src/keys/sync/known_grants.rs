@@ -9,7 +9,6 @@ use futures::future::join_all;
 use kms_proto::cluster::v1::{FindGrantsRequest, FindGrantsResponse, KeyGrant};
 use kms_types::{GrantId, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
-use tonic::{Code, Response};
 
 /// Grant IDs in one request. A node answers no more.
 const IDS_PER_REQUEST: usize = 500;
@@ -37,8 +36,6 @@ pub(super) struct RegionGrants {
     pub(super) revoked_equals: BTreeMap<String, String>,
     /// The source's grants that are older than a revocation here whose terms are unknown.
     pub(super) maybe_revoked: BTreeSet<String>,
-    /// Whether the node reports no tombstones, and would give a copy a new ID.
-    pub(super) is_earlier_version: bool,
 }
 
 /// Returns the IDs of the grants that some of these Regions have, and others lack.
@@ -88,7 +85,6 @@ impl KnownGrants {
             created_at_ms: BTreeMap::new(),
             revoked_equals: BTreeMap::new(),
             maybe_revoked: BTreeSet::new(),
-            is_earlier_version: false,
         };
         self.regions.get(region).unwrap_or(&NOTHING)
     }
@@ -114,9 +110,7 @@ impl RegionGrants {
     async fn add(&mut self, client: &Client, region: &str, key_id: &str, mut ids: &[String]) -> Result<()> {
         while !ids.is_empty() {
             let region = client.known(region)?;
-            let Some(page) = find(client, &region, key_id, ids).await? else {
-                return self.add_from_listing(client, &region, key_id, ids).await;
-            };
+            let page = find(client, &region, key_id, ids).await?;
 
             let answered = usize::try_from(page.answered).unwrap_or(usize::MAX);
             ids = match ids.get(answered..) {
@@ -132,39 +126,11 @@ impl RegionGrants {
         }
         Ok(())
     }
-
-    /// Finds grants in a node of an earlier version. `ids` must be sorted.
-    async fn add_from_listing(
-        &mut self,
-        client: &Client,
-        region: &RegionName,
-        key_id: &str,
-        ids: &[String],
-    ) -> Result<()> {
-        self.is_earlier_version = true;
-        let all = Replica::read(client, region, key_id).await?.unwrap_or_default().properties.grants;
-        let wanted = all.into_iter().filter(|grant| ids.binary_search(&grant.grant_id).is_ok());
-        self.present.extend(wanted.map(|grant| (grant.grant_id.clone(), grant)));
-        Ok(())
-    }
 }
 
-/// Looks up the first IDs. Returns `None` if the node does not have the call.
-async fn find(
-    client: &Client,
-    region: &RegionName,
-    key_id: &str,
-    ids: &[String],
-) -> Result<Option<FindGrantsResponse>> {
+/// Looks up the first IDs.
+async fn find(client: &Client, region: &RegionName, key_id: &str, ids: &[String]) -> Result<FindGrantsResponse> {
     let grant_ids = ids.iter().take(IDS_PER_REQUEST).cloned().collect();
     let request = FindGrantsRequest { key_id: key_id.to_owned(), grant_ids, ..FindGrantsRequest::default() };
-    let mut inspection = client.inspection(region)?;
-
-    let call = async {
-        match inspection.find_grants(request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-            answer => answer.map(|response| response.map(Some)),
-        }
-    };
-    client.ask(region, call).await
+    client.ask(region, client.inspection(region)?.find_grants(request)).await
 }

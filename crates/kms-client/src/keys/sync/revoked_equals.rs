@@ -112,7 +112,7 @@ pub(super) async fn find(
 
 /// Returns the grants of `from` that could be copied to `to`, each with the time of its creation. That is zero if it is unknown.
 fn lacking<'a>(known: &'a KnownGrants, from: &str, to: &str) -> Vec<(&'a KeyGrant, u64)> {
-    let Some(target) = known.regions.get(to).filter(|target| !target.is_earlier_version) else { return Vec::new() };
+    let Some(target) = known.regions.get(to) else { return Vec::new() };
     let created_at_ms = |grant: &KeyGrant| {
         // A copy is younger than its original, which another Region may have.
         let id = original_id(grant).unwrap_or(&grant.grant_id);

@@ -141,10 +141,3 @@ fn a_revocation_with_unknown_terms_withholds_a_grant_and_fails_every_run() {
     assert_eq!(plan(&plain(), &known, "Enabled"), (String::new(), 1));
     assert_eq!(plan(&revocations(), &known, "Enabled"), (String::new(), 1));
 }
-
-#[test]
-fn an_earlier_node_gets_no_copy() {
-    let mut known = holding("1", "");
-    region(&mut known, "eu").is_earlier_version = true;
-    assert_eq!(plan(&plain(), &known, "Enabled"), (String::new(), 1));
-}
