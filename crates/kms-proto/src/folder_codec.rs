@@ -1,4 +1,4 @@
-//! Encodes the records in a backup folder's files of changes, and the amendments that the command line of 0.2 sends.
+//! Encodes the records in a backup folder's files of changes.
 //!
 //! Decoding accepts exactly the bytes that encoding writes.
 
@@ -8,13 +8,11 @@ use crate::regional_codec::{self, ALIAS_PREFIX, GRANT_PREFIX, KEY_PREFIX, stamps
 use crate::state::v1::folder_record::Kind;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::recovery::backup::KeyBackup;
-use kms_core::recovery::legacy::Amendment;
 use kms_core::regional::{RegionalChange, Removal};
 use kms_types::Timestamp;
 use prost::Message;
 
 const RECORD: Format = Format("record in a backup folder");
-const AMENDMENT: Format = Format("amendment");
 
 /// One change in a backup folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,27 +88,5 @@ fn deletion(key: &[u8]) -> Result<RegionalChange, FormatError> {
         Removal::Tombstones | Removal::Tag(..) | Removal::Import(..) | Removal::Departure(_) => {
             Err(RECORD.error("unknown kind of row"))
         }
-    }
-}
-
-/// Decodes an amendment.
-///
-/// # Errors
-/// [`FormatError`] when the bytes are no change of one row.
-pub fn decode_amendment(bytes: &[u8]) -> Result<Amendment, FormatError> {
-    use RegionalChange::{PutAlias, PutGrant, PutKey};
-    let m: pb::Amendment = AMENDMENT.message(bytes)?;
-    AMENDMENT.version(m.format)?;
-    if m.from.as_ref().zip(m.to.as_ref()).is_some_and(|(from, to)| from.key != to.key) {
-        return Err(AMENDMENT.error("two different rows"));
-    }
-    let row = |row: Option<pb::BackupRow>| row.map(|row| regional_codec::row_to_change(&row.key, &row.value));
-    match (row(m.from).transpose()?, row(m.to).transpose()?) {
-        (Some(PutKey(from)), Some(PutKey(to))) => Ok(Amendment::Key(Some(from), to)),
-        (None, Some(PutKey(to))) => Ok(Amendment::Key(None, to)),
-        (Some(PutAlias(from)), Some(PutAlias(to))) => Ok(Amendment::Alias(from, Some(to))),
-        (Some(PutAlias(from)), None) => Ok(Amendment::Alias(from, None)),
-        (Some(PutGrant(from)), None) => Ok(Amendment::Grant(from)),
-        _ => Err(AMENDMENT.error("not a change that a restore makes to an existing row")),
     }
 }

@@ -11,7 +11,6 @@ pub use shared::RestoredItem;
 use crate::{AuditDetails, KmsError, Progress, RegionalLogError, Service};
 use kms_core::control::{FormatLevel, Refusal, SealedBox};
 use kms_core::recovery::backup::KeyBackup;
-use kms_core::recovery::legacy::Amendment;
 use kms_core::recovery::merge::stamp_time;
 use kms_core::recovery::restore::{
     Action, Consent, KeyPlan, KeyReport, Obstacle, Offer, Present, Restorer, Step, Terms,
@@ -63,21 +62,6 @@ impl Service {
         self.published().advance_time(self.clock().earliest());
         let restorer = self.published().read(|_, control| Restorer::new(self.region(), terms, control));
         Restore { service: self, restorer }
-    }
-
-    /// Applies a change that the command line of 0.2 has read from a backup folder.
-    ///
-    /// # Errors
-    /// Returns a [`KmsError`] if the regional log fails, or the change does not fit the key.
-    pub async fn amend(&self, amendment: &Amendment) -> Result<(), KmsError> {
-        if self.published().read(|regional, control| amendment.is_disputed(self.region(), regional, control)) {
-            let text =
-                "The folder and the control log disagree about a key. Restore with the command of the node's version.";
-            return Err(KmsError::UnsupportedOperation(Some(text.to_owned())));
-        }
-        let cells = self.published().read(|regional, _| amendment.cells(regional, self.now()));
-        let refused = |refusal| KmsError::UnsupportedOperation(Some(format!("The key cannot be amended: {refusal}.")));
-        self.submit(cells.into()).await?.map_err(refused)
     }
 }
 

@@ -48,7 +48,7 @@ pub fn check(input: &[u8]) -> bool {
         backup_codec::decode_item(input).map(|item| backup_codec::encode_item(&item)),
     ];
     encoded.iter().flatten().for_each(|encoded| assert_eq!(encoded, input));
-    opens || folder_codec::decode_amendment(input).is_ok() || encoded.iter().any(Result::is_ok)
+    opens || encoded.iter().any(Result::is_ok)
 }
 
 /// Returns the stored file and messages, and messages made of stored rows.

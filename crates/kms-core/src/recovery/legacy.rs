@@ -13,9 +13,7 @@
 //! | `imports` | the reason why an import is missing | a restore asks, and an older copy holds the material as expired |
 //! | `dispute` | stamps in the control log | a restore asks which side wins |
 //! | `kinship`, `answer` | the beginning of a replica | a restore asks whether two states are of one replica |
-//! | `amendment` | | the command line of 0.2 still restores a folder |
 
-mod amendment;
 mod answer;
 mod dispute;
 mod generation;
@@ -25,7 +23,6 @@ mod stamping;
 mod store_history;
 mod unstamped;
 
-pub use amendment::Amendment;
 pub use answer::{Answer, ReplicaName};
 pub use dispute::Preference;
 pub use generation::Generation;

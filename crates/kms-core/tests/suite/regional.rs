@@ -1,6 +1,5 @@
 //! Key resources of one Region: states, aliases, tags, rotation and deletion.
 
-mod amendments;
 mod folder;
 pub(crate) mod grants;
 mod imports;

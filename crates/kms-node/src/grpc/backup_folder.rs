@@ -7,12 +7,10 @@ use crate::node::handles::Handles;
 use crate::signatures::region_keys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
 use kms_core::control::{ClusterRestore, MEMBERS_MAX, RecoveryBody, RegionRole};
-use kms_core::recovery::legacy::Amendment;
 use kms_proto::backup_codec::signed_bytes;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::backup_folder_server::BackupFolder;
 use kms_proto::coverage_codec;
-use kms_proto::folder_codec::decode_amendment;
 use kms_store::StoreError;
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
@@ -21,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
-/// Most amendments, signatures or files in one call.
+/// Most signatures or files in one call.
 const ITEMS_MAX: usize = 1_000;
 /// Longest name of a file on common file systems.
 const NAME_BYTES_MAX: usize = 255;
@@ -167,22 +165,6 @@ impl BackupFolder for BackupFolderService {
         }))
     }
 
-    async fn amend_keys(
-        &self,
-        request: Request<pb::AmendKeysRequest>,
-    ) -> Result<Response<pb::AmendKeysResponse>, Status> {
-        let amendments = decode(request.get_ref());
-        let keys: BTreeSet<KeyId> = amendments.iter().flatten().flat_map(Amendment::keys).collect();
-        let shown = Elements::new().texts(Member::KEY_IDS, keys.iter().map(ToString::to_string).collect::<Vec<_>>());
-        let amend = async |_request| {
-            let amendments = amendments?;
-            let amending = amendments.iter().map(|amendment| self.handles.service.amend(amendment));
-            let amended = futures::future::join_all(amending).await.into_iter().collect::<Result<(), _>>();
-            amended.map(|()| pb::AmendKeysResponse {}).map_err(|error| super::status::from_kms(&error))
-        };
-        Call::change("AmendKeys", shown).make(&self.handles, request, amend).await
-    }
-
     async fn confirm_restore(
         &self,
         request: Request<pb::ConfirmRestoreRequest>,
@@ -194,10 +176,4 @@ impl BackupFolder for BackupFolderService {
         };
         call.make(&self.handles, request, |request| self.confirm(request)).await
     }
-}
-
-fn decode(request: &pb::AmendKeysRequest) -> Result<Vec<Amendment>, Status> {
-    check_count("items", request.amendments.len(), ITEMS_MAX)?;
-    let decoded = request.amendments.iter().map(|bytes| decode_amendment(bytes));
-    decoded.collect::<Result<_, _>>().map_err(|error| Status::invalid_argument(error.to_string()))
 }

@@ -1,14 +1,11 @@
 //! Bounds the answers of lists: a client takes messages of 4 MiB unless it is set otherwise.
 
 use prost::Message;
-use tonic::Status;
 
 /// Bytes of a page. A larger item has a page of its own: a role with twelve documents has 3 MiB at most.
 pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
 /// Bytes of a list of keys, whose clients have always continued after the last one.
 pub(super) const KEYS_BYTES_MAX: usize = 7 << 19;
-/// Bytes of a list that was not asked for in pages, as the first release answered it.
-const WHOLE_BYTES_MAX: usize = 64 << 20;
 /// Tag and length of an item within its list.
 const FRAME_BYTES: usize = 6;
 
@@ -25,18 +22,9 @@ pub(super) fn fill<T: Message>(items: impl Iterator<Item = T>, count_max: usize,
     (page, false)
 }
 
-/// Returns a page, or the whole list for clients without paging.
-///
-/// # Errors
-/// Refuses a whole list that is too long, instead of leaving out its end.
-pub(super) fn page_or_all<T: Message>(items: impl Iterator<Item = T>, paged: bool) -> Result<(Vec<T>, bool), Status> {
-    if paged {
-        return Ok(fill(items, usize::MAX, PAGE_BYTES_MAX));
-    }
-    match fill(items, usize::MAX, WHOLE_BYTES_MAX) {
-        (all, false) => Ok((all, false)),
-        (_, true) => Err(Status::out_of_range("the list has more than 64 MiB: ask for it in pages (`paged`)")),
-    }
+/// Returns a page of a list that is bounded only by its size, and whether there are more items.
+pub(super) fn page<T: Message>(items: impl Iterator<Item = T>) -> (Vec<T>, bool) {
+    fill(items, usize::MAX, PAGE_BYTES_MAX)
 }
 
 #[cfg(test)]
@@ -50,7 +38,5 @@ mod tests {
         assert_eq!(fill(items(), usize::MAX, 350), (vec!["x".repeat(100); 3], true));
         assert_eq!(fill(items(), usize::MAX, 1), (vec!["x".repeat(100)], true));
         assert_eq!(fill(items(), 10, usize::MAX), (items().collect(), false));
-        page_or_all((0..65).map(|_| "x".repeat(1 << 20)), false).unwrap_err();
-        assert!(page_or_all((0..65).map(|_| "x".repeat(1 << 20)), true).unwrap().1);
     }
 }

@@ -1,7 +1,7 @@
 //! `meridian.cluster.v1.Residency`: the residency rules of the cluster, and what this Region states of a key's
 //! whereabouts.
 
-use super::pages::page_or_all;
+use super::pages::page;
 use super::recording::Call;
 use super::status;
 use crate::node::handles::Handles;
@@ -99,12 +99,12 @@ impl Residency for ResidencyService {
         &self,
         request: Request<pb::GetResidencyRulesRequest>,
     ) -> Result<Response<pb::GetResidencyRulesResponse>, Status> {
-        let pb::GetResidencyRulesRequest { paged, first_rule } = request.into_inner();
+        let pb::GetResidencyRulesRequest { first_rule, .. } = request.into_inner();
         let Some(rules) = self.rules_in_force() else {
             return Ok(Response::new(pb::GetResidencyRulesResponse::default()));
         };
         let first = usize::try_from(first_rule).unwrap_or(usize::MAX);
-        let (listed, truncated) = page_or_all(rules.rules.iter().skip(first).map(rule), paged)?;
+        let (listed, truncated) = page(rules.rules.iter().skip(first).map(rule));
         let accepted = rules.accepted.iter().filter(|_| !truncated);
         Ok(Response::new(pb::GetResidencyRulesResponse {
             version: rules.version,
@@ -130,7 +130,7 @@ impl Residency for ResidencyService {
         if !self.handles.is_witness() && self.handles.may_lack_keys() {
             return Err(Status::unavailable("it may lack some of its keys; `meridian status` shows what it waits for"));
         }
-        let pb::CheckResidencyRulesRequest { rules, paged, after_key_id, all_holders } = request.into_inner();
+        let pb::CheckResidencyRulesRequest { rules, after_key_id, all_holders, .. } = request.into_inner();
         let after = Some(after_key_id).filter(|id| !id.is_empty()).map(|id| KeyId::parse(&id)).transpose();
         let after = after.map_err(|_invalid| Status::invalid_argument("after_key_id is not a key ID"))?;
         let rules = match rules {
@@ -145,7 +145,7 @@ impl Residency for ResidencyService {
         };
         let violations = rules.as_ref().map(|rules| {
             let limit = ACCEPTED_MAX.saturating_add(1);
-            let found = service.residency_violations(rules, all_holders && paged, after.as_ref(), limit).into_iter();
+            let found = service.residency_violations(rules, all_holders, after.as_ref(), limit).into_iter();
             let other = |region: RegionName| Some(region).filter(|region| region != service.region());
             found.map(|found| (found.key_id, found.rule, found.accepted, other(found.region))).collect()
         });
@@ -153,7 +153,7 @@ impl Residency for ResidencyService {
             service.published().refused_residency().into_iter().map(|(id, rule)| (id, rule, false, None)).collect();
         refused.sort_unstable();
         refused.retain(|(key_id, ..)| after.is_none_or(|after| *key_id > after));
-        let listed = list_violations(violations.unwrap_or_default(), refused, paged);
+        let listed = list_violations(violations.unwrap_or_default(), refused);
         Ok(Response::new(listed))
     }
 
@@ -210,28 +210,22 @@ impl Residency for ResidencyService {
 type Violation = (KeyId, String, bool, Option<RegionName>);
 
 /// Lists violations and refused keys, both by key ID. A page ends for both where the first of them is cut.
-fn list_violations(
-    mut found: Vec<Violation>,
-    mut refused: Vec<Violation>,
-    paged: bool,
-) -> pb::CheckResidencyRulesResponse {
+fn list_violations(mut found: Vec<Violation>, mut refused: Vec<Violation>) -> pb::CheckResidencyRulesResponse {
     let last_of =
         |list: &[Violation]| list.get(ACCEPTED_MAX).and(list.get(ACCEPTED_MAX.saturating_sub(1))).map(|(id, ..)| *id);
-    let is_cut = found.len() > ACCEPTED_MAX;
-    let end = if paged { last_of(&found).into_iter().chain(last_of(&refused)).min() } else { None };
+    let end = last_of(&found).into_iter().chain(last_of(&refused)).min();
     if let Some(end) = end {
         found.retain(|(key_id, ..)| *key_id <= end);
         refused.retain(|(key_id, ..)| *key_id <= end);
-    } else {
-        found.truncate(ACCEPTED_MAX);
     }
+
     let one = |(key_id, rule, accepted, region): Violation| {
         let region = region.map(|region| region.to_string()).unwrap_or_default();
         pb::RuleViolation { key_id: key_id.to_string(), rule, accepted, region }
     };
     pb::CheckResidencyRulesResponse {
         violations: found.into_iter().map(one).collect(),
-        truncated: if paged { end.is_some() } else { is_cut },
+        truncated: end.is_some(),
         refused: refused.into_iter().map(one).collect(),
         next_after: end.map(|key_id| key_id.to_string()).unwrap_or_default(),
     }

@@ -27,7 +27,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Backup", BACKUP, &["BackUpRegion", "ConfirmBackup"]),
     ("meridian.cluster.v1.Backup", ADMIN, &["PlanRestore", "RestoreKeys"]),
     ("meridian.cluster.v1.BackupFolder", READ, &["DescribeBackupFolder"]),
-    ("meridian.cluster.v1.BackupFolder", ADMIN, &["AmendKeys", "ConfirmRestore"]),
+    ("meridian.cluster.v1.BackupFolder", ADMIN, &["ConfirmRestore"]),
     ("meridian.cluster.v1.Cluster", Need::Anyone, &["Status"]),
     ("meridian.cluster.v1.Cluster", READ, &["ListKeys", "DescribeKey", "Sync", "ListHeldDates", "ListSetAside"]),
     ("meridian.cluster.v1.Cluster", FAILOVER, &["ActivateRotation"]),

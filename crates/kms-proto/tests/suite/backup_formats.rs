@@ -2,13 +2,12 @@
 
 use kms_core::control::ControlChange;
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
-use kms_core::recovery::legacy::Amendment;
 use kms_core::regional::RegionalChange;
 use kms_proto::backup_codec::{
     BackupEnd, BackupHeader, BackupItem, decode_end, decode_header, decode_item, decode_key, encode_end, encode_header,
     encode_item, encode_key,
 };
-use kms_proto::folder_codec::{FolderChange, decode_amendment, decode_change, encode_change};
+use kms_proto::folder_codec::{FolderChange, decode_change, encode_change};
 use kms_proto::state::v1 as pb;
 use kms_proto::{control_codec, regional_codec};
 use kms_types::{ClusterId, RegionName, Timestamp};
@@ -198,25 +197,6 @@ fn records_of_a_backup_folder_keep_their_bytes() {
         assert_eq!(decode_change(&bytes), Ok((at, change)));
     }
     decode_change(&encode_change(at, &FolderChange::Regional(regional("material")))).unwrap_err();
-}
-
-#[test]
-fn an_amendment_changes_one_existing_row() {
-    let decoded = |from: Option<&RegionalChange>, to: Option<&RegionalChange>| {
-        let row = |change| {
-            let row = regional_codec::change_to_row(change);
-            pb::BackupRow { key: row.key, value: row.value.unwrap() }
-        };
-        decode_amendment(&pb::Amendment { format: 1, from: from.map(row), to: to.map(row) }.encode_to_vec())
-    };
-    let [one, other] = [key(), multi_region_key()].map(|key| RegionalChange::PutKey(key.record));
-    assert_eq!(decoded(Some(&one), Some(&one)), Ok(Amendment::Key(Some(key().record), key().record)));
-    assert_eq!(decoded(None, Some(&one)), Ok(Amendment::Key(None, key().record)));
-    assert_eq!(decoded(Some(&regional("alias")), None), Ok(Amendment::Alias(key().aliases.remove(0), None)));
-    assert_eq!(decoded(Some(&regional("grant")), None), Ok(Amendment::Grant(key().grants.remove(0))));
-    for (from, to) in [(Some(&one), Some(&other)), (Some(&one), None), (None, None), (None, Some(&regional("grant")))] {
-        decoded(from, to).unwrap_err();
-    }
 }
 
 proptest! {

@@ -1,7 +1,7 @@
 //! Managed policies, the properties that came with the IAM API, and the switch of that API.
 
 use super::{from_identity, iam_path, invalid, listed_account, principal_name, settled_level};
-use crate::grpc::pages::page_or_all;
+use crate::grpc::pages::page;
 use crate::grpc::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
@@ -54,8 +54,8 @@ pub(super) fn list(
             Entity::Policy(policy) => Some(described(handles.service.partition(), &policy, &usage, false)),
             _ => None,
         });
-        page_or_all(described, true)
-    })?;
+        page(described)
+    });
     Ok(pb::ListManagedPoliciesResponse { policies, truncated })
 }
 

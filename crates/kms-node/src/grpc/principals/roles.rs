@@ -5,7 +5,7 @@ use super::{
     are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
     principal_name, settled_level, shown_name, status_word,
 };
-use crate::grpc::pages::page_or_all;
+use crate::grpc::pages::page;
 use crate::grpc::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
@@ -79,15 +79,15 @@ impl Roles for RolesService {
         &self,
         request: Request<pb::ListRolesRequest>,
     ) -> Result<Response<pb::ListRolesResponse>, Status> {
-        let pb::ListRolesRequest { account, paged, after } = request.into_inner();
+        let pb::ListRolesRequest { account, after, .. } = request.into_inner();
         let account = listed_account(&account)?;
         let after = after.map(|after| role_id(Some(after))).transpose()?;
         let (roles, truncated) = self.handles.service.published().read(|_, control| {
             let roles = control.identities().roles_after(after.as_ref());
             let wanted = roles.filter(|entry| account.is_none_or(|account| entry.id.account == account));
             let directory = control.identities();
-            page_or_all(wanted.map(|entry| described(&self.handles.service, entry, directory)), paged)
-        })?;
+            page(wanted.map(|entry| described(&self.handles.service, entry, directory)))
+        });
         Ok(Response::new(pb::ListRolesResponse { roles, truncated }))
     }
 

@@ -5,7 +5,7 @@ use super::{
     are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
     principal_name, settled_level, shown_name, status_word,
 };
-use crate::grpc::pages::page_or_all;
+use crate::grpc::pages::page;
 use crate::grpc::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
@@ -99,14 +99,14 @@ impl Identity for IdentityService {
         &self,
         request: Request<pb::ListUsersRequest>,
     ) -> Result<Response<pb::ListUsersResponse>, Status> {
-        let pb::ListUsersRequest { account, paged, after } = request.into_inner();
+        let pb::ListUsersRequest { account, after, .. } = request.into_inner();
         let account = listed_account(&account)?;
         let after = after.map(|after| user_id(Some(after))).transpose()?;
         let (users, truncated) = self.handles.service.published().read(|_, control| {
             let users = control.identities().principals_after(after.as_ref());
             let wanted = users.filter(|entry| account.is_none_or(|account| entry.id.account == account));
-            page_or_all(wanted.map(|entry| user(self.handles.service.partition(), entry, control)), paged)
-        })?;
+            page(wanted.map(|entry| user(self.handles.service.partition(), entry, control)))
+        });
         Ok(Response::new(pb::ListUsersResponse { users, truncated }))
     }
 

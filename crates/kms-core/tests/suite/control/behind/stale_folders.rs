@@ -3,7 +3,6 @@
 use super::*;
 use kms_core::control::{Position, ReportPositions};
 use kms_core::recovery::backup_folder::lacks_import;
-use kms_core::recovery::legacy::Amendment;
 use kms_core::recovery::restore::{FolderMerge, Obstacle, Preference};
 use kms_core::regional::RegionalChange;
 use std::sync::Arc;
@@ -76,9 +75,6 @@ fn the_operator_decides_once_between_a_stale_folder_and_a_request_without_a_majo
         let elsewhere = (saved, Terms { stamping: Stamping::Missed, ..terms });
         assert_eq!(site.restore(&elsewhere), (Some(Obstacle::Dispute), true));
         assert_eq!(site.record(key()), &in_log);
-
-        let amendment = Amendment::Key(Some(Arc::new(in_log.clone())), Arc::new(in_folder.clone()));
-        assert!(amendment.is_disputed(&a(), &site.state, &site.log.state));
 
         for (side, wanted) in [(Preference::Backup, in_folder), (Preference::Region, in_log)] {
             let mut site = site.clone();
