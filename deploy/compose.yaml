@@ -112,7 +112,7 @@ services:
   mirror:
     <<: *tools
     restart: unless-stopped
-    entrypoint: [meridian, audit, mirror, --cluster, /operator/present, --to, /mirror]
+    entrypoint: [meridian, audit, mirror, --cluster, /operator/present, --out, /mirror]
     networks: [us-east-1, eu-west-1, ap-southeast-1]
     volumes:
       - mirror-operator:/operator:ro

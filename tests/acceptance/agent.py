@@ -382,11 +382,10 @@ def create_role():
     condition = {"StringEquals": {f"{issuer.ISSUER.removeprefix('https://')}:sub": issuer.POD}}
     pod = {"Principal": {"Federated": issuer.PROVIDER}, "Action": "sts:AssumeRoleWithWebIdentity"}
     user = {"Principal": {"AWS": ACCOUNT}, "Action": "sts:AssumeRole"}
-    cluster.run(
-        "identity", "role", "create", "orders", "--trust", document("trust", user, pod | {"Condition": condition})
-    )
+    trust = document("trust", user, pod | {"Condition": condition})
+    cluster.run("identity", "role", "create", "orders", "--trust", trust, "--account", ACCOUNT)
     policy = document("policy", {"Action": "kms:Decrypt", "Resource": "*"})
-    cluster.run("identity", "policy", "put", "orders", "use-keys", "--role", "--document", policy)
+    cluster.run("identity", "policy", "put", "orders", "use-keys", "--role", "--document", policy, "--account", ACCOUNT)
 
 
 if __name__ == "__main__":

@@ -36,7 +36,7 @@ def trust(principal, **more):
 
 
 def identity(*arguments):
-    return CLUSTER.run("identity", *arguments)
+    return CLUSTER.run("identity", *arguments, "--account", ACCOUNT)
 
 
 def sts(region=US, access_key=ACCESS_KEY, secret_key=SECRET_KEY):

@@ -81,7 +81,7 @@ def user(name: str, *statements: dict[str, Any], **more: Any) -> tuple[str, str]
 
 
 def identity(*arguments: str) -> Any:
-    return json.loads(CLUSTER.run("identity", *arguments, "--region", US, "--output", "json"))
+    return json.loads(CLUSTER.run("identity", *arguments, "--account", ACCOUNT, "--region", US, "--output", "json"))
 
 
 @functools.cache
@@ -252,7 +252,7 @@ def an_instance_profile_holds_one_role() -> None:
     refused("NoSuchEntity", iam.remove_role_from_instance_profile, **web, RoleName="drawer")
     iam.remove_role_from_instance_profile(**web, RoleName="web")
     iam.add_role_to_instance_profile(**web, RoleName="web")
-    identity("role", "delete", "web")
+    identity("role", "delete", "web", "--yes")
     iam.create_role(RoleName="web", AssumeRolePolicyDocument=trust())
     equal(iam.get_instance_profile(**web)["InstanceProfile"]["Roles"], [], "a namesake is another role")
     iam.delete_instance_profile(**web)
@@ -275,7 +275,8 @@ def new_names_never_shadow_the_principals_file() -> None:
         refused("EntityAlreadyExists", client().create_user, UserName=name, Path="/other/")
         refused("EntityAlreadyExists", client().update_user, UserName="eve", NewUserName=name)
     for name in ("Alice", "EVE"):
-        command = [CLUSTER.binary, "identity", "user", "create", name, "--port", str(CLUSTER.base)]
+        options = ["--account", ACCOUNT, "--port", str(CLUSTER.base)]
+        command = [CLUSTER.binary, "identity", "user", "create", name, *options]
         done = subprocess.run(command, capture_output=True, text=True, timeout=60)
         holds(done.returncode == 1 and "EntityAlreadyExists" in done.stderr, done.stderr)
 

@@ -250,7 +250,7 @@ def the_command_line_follows_the_rules_of_iam() -> None:
         equal(identity("policy", "get", "both", "use", *options), json.loads(file.read_text()))
         identity("policy", "delete", "both", "use", *options)
         equal(names()["PolicyNames"], [])
-        identity(kind, "delete", "Both")
+        identity(kind, "delete", "Both", "--yes")
         equal(code(names), "NoSuchEntity")
 
 

@@ -87,8 +87,8 @@ async fn a_lost_disk_and_then_the_whole_cluster_return_as_they_were_last() {
     keys::replicate(&us, &cluster.kms(EU), &shared).await;
     keys::rotate(&us, &shared).await;
     let newest = keys::encrypt(&us, &shared, b"shared").await;
-    for command in [["create", "kept"], ["create", "deleted"], ["delete", "deleted"]] {
-        drop(cluster.cli(&[["identity", "user"], command].concat()).await.done());
+    for command in [&["create", "kept"][..], &["create", "deleted"], &["delete", "deleted", "--yes"]] {
+        drop(cluster.cli(&[&["identity", "user"], command].concat()).await.done());
     }
     drop(cluster);
     let cluster = start(&REGIONS, &folder, "").await;

@@ -59,7 +59,7 @@ async fn access_of_a_user_is_explained_by_policies_and_boundary() {
         answer["refused"].as_str()?.contains("several principals are called alice").then_some(())
     })
     .await;
-    change(&cluster, &["user", "delete", "alice", "--account", "444455556666"]);
+    change(&cluster, &["user", "delete", "alice", "--yes", "--account", "444455556666"]);
 
     let (_kept, policy) = document(POLICY);
     change(&cluster, &["policy", "put", "alice", "reader", "--document", &policy]);
@@ -114,7 +114,7 @@ async fn access_of_a_role_is_explained_for_its_sessions() {
     let decision = asked.becomes(SESSION, "kms:Decrypt", false).await;
     assert_eq!(statement(&decision, 0).2, &json!("NotTheOperator"), "{decision}");
 
-    change(&cluster, &["role", "delete", "operator"]);
+    change(&cluster, &["role", "delete", "operator", "--yes"]);
     eventually("a deleted role has no sessions", || async {
         let answer = asked.explain(SESSION, "kms:Decrypt").await;
         answer["refused"].as_str().is_some_and(|text| text.contains("no enabled principal")).then_some(())

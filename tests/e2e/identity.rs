@@ -107,6 +107,6 @@ async fn the_directory_refuses_what_iam_refuses() {
         drop(identity(&["access-key", "create", "dora"]).done());
     }
     refuses(&["access-key", "create", "dora"], "LimitExceeded");
-    drop(identity(&["user", "delete", "dora"]).done());
+    drop(identity(&["user", "delete", "dora", "--yes"]).done());
     refuses(&["access-key", "list", "dora"], "NoSuchEntity");
 }

@@ -41,9 +41,9 @@ fn change_everything(cluster: &Cluster) -> (String, String) {
     asked(&["role", "max-session", "operator", "3600"]);
     asked(&["session-key", "rotate"]);
     for (kind, name) in [("access-key", id.as_str()), ("user", "alice"), ("role", "operator")] {
-        for change in ["disable", "enable", "delete"] {
-            asked(&[kind, change, name]);
-        }
+        asked(&[kind, "disable", name]);
+        asked(&[kind, "enable", name]);
+        asked(&[kind, "delete", name, "--yes"]);
     }
     asked(&["user", "create", "alice"]);
     (id, secret)

@@ -114,7 +114,7 @@ async fn revocations_that_only_the_late_region_has_reach_the_others_and_its_audi
     let mut cluster = Installed::start(&REGIONS, &[]).await;
     drop(cluster.cli(&["identity", "user", "create", "leaver"]).await.done());
     copy_others(&mut cluster).await;
-    drop(cluster.cli(&["identity", "user", "delete", "leaver"]).await.done());
+    drop(cluster.cli(&["identity", "user", "delete", "leaver", "--yes"]).await.done());
     drop(cluster.cli(&["identity", "user", "create", "joiner"]).await.done());
     // Its own changes make the late Region apply those before, and its log the longer one.
     for _ in 0..10 {
@@ -148,7 +148,7 @@ async fn a_deletion_that_only_a_late_witness_has_is_a_finding() {
     drop(cluster.cli(&["identity", "user", "create", "leaver"]).await.done());
     cluster.until_settled().await;
     copy_others(&mut cluster).await;
-    drop(cluster.cli(&["identity", "user", "delete", "leaver"]).await.done());
+    drop(cluster.cli(&["identity", "user", "delete", "leaver", "--yes"]).await.done());
     eventually("every member has applied the deletion", || async {
         let status = cluster.cli(&["status", "--output", "json"]).await.json();
         let applied = |member: usize| status["regions"][member]["applied_index"].as_u64();
@@ -161,7 +161,7 @@ async fn a_deletion_that_only_a_late_witness_has_is_a_finding() {
 
     cluster.start_again(AP).await;
     assert!(finds(&cluster, "lost-changes").await.contains("/leaver"));
-    drop(cluster.cli(&["identity", "user", "delete", "leaver"]).await.done());
+    drop(cluster.cli(&["identity", "user", "delete", "leaver", "--yes"]).await.done());
     drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
     cluster.until_settled().await;
 }

@@ -16,7 +16,7 @@ const CHANGES: &[&[&str]] = &[
         "identity user disable ann",
         "identity user enable ann",
         "identity user rename ann --to anna",
-        "identity user delete anna",
+        "identity user delete anna --yes",
     ],
     &[
         "identity access-key create bob",
@@ -34,7 +34,7 @@ const CHANGES: &[&[&str]] = &[
         "identity role trust reader --document TRUST",
         "identity role max-session reader 2h",
         "identity role description reader reads",
-        "identity role delete reader",
+        "identity role delete reader --yes",
     ],
     &[
         "identity managed-policy create shared --document POLICY",

@@ -80,7 +80,7 @@ async fn another_user_of_the_same_name_gets_nothing_in_any_region() {
 
     // One Region is cut off meanwhile, and then receives all changes at once.
     cluster.chaos(&["isolate", AP]).await;
-    identity(&cluster, &["user", "delete", "zoe"]).await;
+    identity(&cluster, &["user", "delete", "zoe", "--yes"]).await;
     let (_, [id, secret]) = create_user(&cluster, "zoe").await;
     cluster.chaos(&["heal"]).await;
 
@@ -137,7 +137,7 @@ async fn a_trust_policy_means_the_user_that_got_the_name_first() {
     assert!(created.done().stderr.contains(ZOE), "a name that no principal has");
     let (unique_id, zoe) = create_user(&cluster, "zoe").await;
     assert!(may_assume(&cluster, US, &zoe).await);
-    identity(&cluster, &["user", "delete", "zoe"]).await;
+    identity(&cluster, &["user", "delete", "zoe", "--yes"]).await;
     let (_, zoe) = create_user(&cluster, "zoe").await;
     for region in REGIONS {
         assert!(!may_assume(&cluster, region, &zoe).await, "{region}");
@@ -162,7 +162,7 @@ async fn what_the_first_release_stored_means_the_users_that_it_had() {
     };
     assert_eq!(describe(fact("alice_access_key_id"), fact("alice_secret_access_key")).await, None);
     drop(cluster.cli_async(&["upgrade", "finish", "--yes"]).await.done());
-    identity(&cluster, &["user", "delete", "alice"]).await;
+    identity(&cluster, &["user", "delete", "alice", "--yes"]).await;
     let (_, [id, secret]) = create_user(&cluster, "alice").await;
     assert_eq!(describe(&id, &secret).await.as_deref(), Some("AccessDeniedException"));
     let administrator = cluster.direct(US);

@@ -66,7 +66,7 @@ async fn a_role_created_in_one_region_exists_and_changes_in_all() {
     let shown = cluster.cli(&["identity", "role", "show", "operator", "--region", US]).done().stdout;
     assert!(shown.contains("policies         use-keys"), "{shown}");
 
-    identity(&["role", "delete", "operator"], EU);
+    identity(&["role", "delete", "operator", "--yes"], EU);
     let gone = cluster.cli(&["identity", "role", "show", "operator", "--region", EU]);
     assert!(gone.code == 1 && gone.stderr.contains("NoSuchEntity"), "{gone:?}");
 }

@@ -101,7 +101,7 @@ async fn a_session_started_in_one_region_works_in_all_until_its_role_is_deleted(
             .await;
         }
     }
-    identity(&cluster, &["role", "delete", "operator", "--region", AP]);
+    identity(&cluster, &["role", "delete", "operator", "--yes", "--region", AP]);
     let is_over = || async {
         for kms in &clients {
             eventually("the session is over", || async {

@@ -17,8 +17,8 @@ pub(crate) fn compare(file: &str, listed: &BTreeSet<&str>, present: &BTreeSet<St
 
     assert!(
         gone.is_empty(),
-        "A stable interface is broken (docs/compatibility.md). Keep tests/interfaces/{file} as it is, and give the \
-         product these items again:\n{gone}\n"
+        "A stable interface is broken (docs/compatibility.md). Give the product these items again, or name their \
+         successors in CHANGELOG.md and remove them from tests/interfaces/{file}:\n{gone}\n"
     );
     assert!(new.is_empty(), "These items are new, and will be stable. Add them to tests/interfaces/{file}:\n{new}\n");
 }

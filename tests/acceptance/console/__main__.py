@@ -187,7 +187,7 @@ def search_finds_by_prefix_and_says_when_it_finds_nothing() -> None:
 
 
 @claim
-def deleting_a_user_or_role_asks_on_a_terminal_only() -> None:
+def deleting_a_user_or_role_asks_first() -> None:
     for name in ("bob", "carol", "dora"):
         it.cluster.run("identity", "user", "create", name)
     for kind, name in [("user", "bob"), ("role", "Reader")]:
@@ -195,7 +195,7 @@ def deleting_a_user_or_role_asks_on_a_terminal_only() -> None:
             code, shown = scene.on_terminal(it.cluster, typed, "identity", kind, "delete", name)
             holds(code == expected and f"This deletes the {kind} {name}" in shown, f"{code}: {shown}")
     equal(scene.on_terminal(it.cluster, "no", "identity", "user", "delete", "carol", "--yes")[0], 0)
-    equal(scene.attempt(BINARY, "identity", "user", "delete", "dora", "--port", str(it.cluster.base))[0], 0)
+    equal(scene.attempt(BINARY, "identity", "user", "delete", "dora", "--port", str(it.cluster.base))[0], 2)
 
 
 @claim

@@ -83,7 +83,7 @@ struct Calls {
     #[arg(long, default_value = "100%", value_parser = parse_share)]
     share: f64,
     /// Chooses the calls of a share. The same number strikes the same calls of a sequence again.
-    #[arg(long, alias = "seed", value_name = "NUMBER", default_value_t = 0)]
+    #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     random_seed: u64,
     #[command(flatten)]
     length: Length,

@@ -24,14 +24,6 @@ pub(super) fn is_interactive() -> bool {
     std::io::stdin().is_terminal()
 }
 
-/// Asks as [`confirm`] does, but only on a terminal. Scripts have always run these commands without `--yes`.
-///
-/// # Errors
-/// Fails when the answer is no.
-pub(super) fn confirm_on_terminal(question: &str, yes: bool) -> anyhow::Result<()> {
-    confirm(question, yes || !is_interactive() || !std::io::stderr().is_terminal())
-}
-
 /// Asks a question and returns when the person agrees. `yes` is an answer given on the command line.
 ///
 /// # Errors

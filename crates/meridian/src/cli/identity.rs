@@ -54,7 +54,7 @@ pub(crate) struct IdentityArgs {
     /// Ask only this Region [default: one that reaches a majority; for a question, the one with the newest state].
     #[arg(long, value_name = "REGION", global = true)]
     region: Option<String>,
-    /// Account of the user or role [default: that of the cluster's principals files].
+    /// Account of the user or role [default: that of the cluster's principals files, if they have only one].
     #[arg(long, value_name = "DIGITS", global = true)]
     account: Option<String>,
     /// Output format.
@@ -156,9 +156,6 @@ impl IdentityCommand {
     }
 }
 
-/// Account that the first release used for every cluster. Its commands must still work in clusters that use it.
-const FORMER_DEFAULT: &str = "111122223333";
-
 /// Returns the account of the cluster, which a Region reads from its principals file.
 async fn own_account(client: &Client, region: &RegionName) -> anyhow::Result<String> {
     let mut accounts = client.status_of(region).await?.accounts;
@@ -175,7 +172,6 @@ fn choose_account(region: &RegionName, accounts: &[String]) -> Result<String, Fa
     match accounts {
         [account] => Ok(account.clone()),
         [] => Err(Failure::usage(format!("Region {region} does not report its account; add --account"))),
-        several if several.iter().any(|account| account == FORMER_DEFAULT) => Ok(FORMER_DEFAULT.to_owned()),
         several => {
             let several = several.join(", ");
             Err(Failure::usage(format!("the principals file has the accounts {several}; add --account")))
@@ -243,16 +239,6 @@ impl Target {
     }
 }
 
-fn warn_if_forgotten(forgotten: bool) {
-    if forgotten {
-        output::note(
-            "meridian: warning: the cluster cannot record this deletion until its upgrade is finished (`meridian \
-             upgrade finish`). The next principal of this name also gets the access that key policies, grants and trust \
-             policies give to it.",
-        );
-    }
-}
-
 fn tag(value: &str) -> Result<(String, String), String> {
     let pair = value.split_once('=').filter(|(key, _)| !key.is_empty());
     pair.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or_else(|| "must be KEY=VALUE".to_owned())
@@ -270,8 +256,7 @@ mod tests {
             choose_account(&region, &accounts).map_err(|failure| failure.to_string())
         };
         assert_eq!(choose(&["999988887777"]).unwrap(), "999988887777");
-        assert_eq!(choose(&["000011112222", FORMER_DEFAULT]).unwrap(), FORMER_DEFAULT);
-        assert!(choose(&["000011112222", "999988887777"]).unwrap_err().contains("000011112222, 999988887777"));
+        assert!(choose(&["111122223333", "999988887777"]).unwrap_err().contains("111122223333, 999988887777"));
         assert!(choose(&[]).unwrap_err().contains("add --account"));
     }
 }

@@ -150,11 +150,6 @@ async fn violations(
         });
         while let Some(page) = pages.next().await {
             match page {
-                // An earlier version knows no pages.
-                Ok(page) if page.truncated && page.next_after.is_empty() => {
-                    let message = format!("Region {region} has too many keys that violate the rules");
-                    return Err(Failure::failed(message).into());
-                }
                 Ok(page) => {
                     // Several Regions may report the same violation.
                     for violation in page.violations {

@@ -25,7 +25,7 @@ spec:
             - audit
             - mirror
             - --cluster=/etc/meridian
-            - --to=/var/lib/meridian/mirror
+            - --out=/var/lib/meridian/mirror
             {{- if $hasArchive }}
             - --archive-to=/var/archive/meridian
             {{- else if eq .Values.auditMirror.retention "expire" }}

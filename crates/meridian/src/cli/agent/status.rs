@@ -23,7 +23,7 @@ Exits with 0 if the agent has seen calls and all can fail over, with 69 if it do
 otherwise with 1.")]
 pub(super) struct StatusArgs {
     /// The agent's address.
-    #[arg(long, visible_alias = "listen", value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP:PORT")]
     #[arg(env = super::environment::ADDRESS, default_value_t = super::USUAL_ADDRESS)]
     address: SocketAddr,
     /// Output format.
@@ -37,8 +37,8 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<()> {
     let answer = crate::cli::runtime()?.block_on(asked);
     let (_, text) =
         answer.map_err(|error| Failure::unavailable(format!("no agent answers at {address}: {error:#}")))?;
-    let status: Status = serde_json::from_str(&text)
-        .map_err(|_other| Failure::failed(format!("{address} is not an agent of version 0.5 or later")))?;
+    let status: Status =
+        serde_json::from_str(&text).map_err(|_other| Failure::failed(format!("{address} is not a Meridian agent")))?;
 
     if args.output == Format::Json {
         output::json(&status)?;

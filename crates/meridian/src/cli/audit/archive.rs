@@ -86,9 +86,6 @@ async fn archive(
     let mut messages = client.ask(region, audit.archive_audit(request)).await?;
     // No deadline: a long day takes minutes. The Region reports a folder that hangs, and keep-alive a Region that fails.
     while let Some(message) = messages.message().await.map_err(|status| ClientError::from_status(region, &status))? {
-        if message.needs_upgrade {
-            output::note(format_args!("{region}: its newest day stays until you run `meridian upgrade finish`"));
-        }
         if message.copied_day.is_empty() {
             return Ok(message.archived);
         }

@@ -62,7 +62,7 @@ impl Sink for Printer {
                 self.printed_ms.map(|printed| printed + 1).max(Some(self.heard_ms.saturating_sub(CLOCK_SLACK_MS)));
             filter.from_ms = filter.from_ms.max(since);
         }
-        // A Region before version 0.4 cannot resume, and sends its last records instead.
+        // Without a position, the Region sends all records since that time.
         let (count, resume) = (u32::MAX, resume_after(self.position));
         Ok(TailAuditRequest { filter: Some(filter), count, resume, ..TailAuditRequest::default() })
     }
@@ -77,21 +77,16 @@ impl Sink for Printer {
             self.position = None;
             return Ok(false);
         }
-        block_in_place(|| page.records.iter().for_each(|record| self.print(record, position.is_some())));
+        block_in_place(|| page.records.iter().for_each(|record| self.print(record)));
         (self.position, self.heard_ms) = (position.filter(|it| it.sequence > 0).or(self.position), now().millis());
         Ok(true)
     }
 }
 
 impl Printer {
-    fn print(&mut self, record: &str, has_position: bool) {
+    fn print(&mut self, record: &str) {
         let Some(event) = Event::parse(record) else { return output::line(record) };
-        let is_repeated = self.position.is_some_and(|last| event.head.sequence <= last.sequence)
-            && Some(event.time.millis()) <= self.printed_ms;
-        if is_repeated && !has_position {
-            return;
-        }
-        (self.position, self.printed_ms) = (Some(event.head), self.printed_ms.max(Some(event.time.millis())));
+        self.printed_ms = self.printed_ms.max(Some(event.time.millis()));
         match self.format {
             Format::Table => output::line(records::layout().row(&records::row(&event))),
             Format::Json => output::line(record),

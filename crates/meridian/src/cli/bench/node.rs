@@ -72,7 +72,7 @@ impl Node {
         let metrics = within(TIMEOUT, scrape.boxed()).await?.into_body();
         let mut lines = str::from_utf8(&metrics)?.lines();
         let seconds = lines.find_map(|line| line.strip_prefix("process_cpu_seconds_total "));
-        let seconds = seconds.context("the node reports no CPU time, because it runs an earlier version")?;
+        let seconds = seconds.context("the node reports no CPU time")?;
         Ok(Duration::try_from_secs_f64(seconds.parse()?)?)
     }
 

@@ -42,7 +42,6 @@ impl FormerCertificates {
                 }
             }
             Revocation::AwaitsVote(serials) => warn(&serials, "When that node's vote no longer counts"),
-            Revocation::AwaitsUpgrade(serials) => warn(&serials, "When a Region runs this version"),
         }
         Ok(true)
     }

@@ -1,9 +1,9 @@
 //! Roles, and the keys that encrypt session tokens.
 
-use super::super::confirm::{confirm, confirm_on_terminal};
+use super::super::confirm::confirm;
 use super::documents::read;
 use super::view::{Listing, role_json, role_row};
-use super::{RolesClient, Target, tag, warn_if_forgotten};
+use super::{RolesClient, Target, tag};
 use crate::cli::time;
 use crate::output::{self, Format};
 use clap::Subcommand;
@@ -137,13 +137,9 @@ impl Target {
             RoleCommand::Disable { name } => self.enable_role(name, false).await,
             RoleCommand::Enable { name } => self.enable_role(name, true).await,
             RoleCommand::Delete { name, yes } => {
-                confirm_on_terminal(
-                    &format!("This deletes the role {name} with its policies, and ends its sessions."),
-                    yes,
-                )?;
+                confirm(&format!("This deletes the role {name} with its policies, and ends its sessions."), yes)?;
                 let request = self.role_name(name.clone());
-                let deleted = self.change_roles(RolesClient::delete_role, request).await?;
-                warn_if_forgotten(deleted.forgotten);
+                self.change_roles(RolesClient::delete_role, request).await?;
                 self.done(&format!("role {name} is deleted"), json!({ "role": name, "deleted": true }))
             }
             RoleCommand::Trust { name, document } => {

@@ -1,8 +1,8 @@
 //! Users and their access keys.
 
-use super::super::confirm::confirm_on_terminal;
+use super::super::confirm::confirm;
 use super::view::{Listing, key_json, key_table, user_json, user_row};
-use super::{IdentityClient, Target, tag, warn_if_forgotten};
+use super::{IdentityClient, Target, tag};
 use crate::output::{self, Format};
 use clap::Subcommand;
 use futures::TryStreamExt as _;
@@ -144,10 +144,9 @@ impl Target {
             UserCommand::Disable { name } => self.enable_user(name, false).await,
             UserCommand::Enable { name } => self.enable_user(name, true).await,
             UserCommand::Delete { name, yes } => {
-                confirm_on_terminal(&format!("This deletes the user {name} with its access keys and policies."), yes)?;
+                confirm(&format!("This deletes the user {name} with its access keys and policies."), yes)?;
                 let request = self.user_name(name.clone());
-                let deleted = self.change_users(IdentityClient::delete_user, request).await?;
-                warn_if_forgotten(deleted.forgotten);
+                self.change_users(IdentityClient::delete_user, request).await?;
                 self.done(&format!("user {name} is deleted"), json!({ "user": name, "deleted": true }))
             }
         }

@@ -108,10 +108,7 @@ fn may_be_lost(plan: &Plan) -> Vec<String> {
 /// Prints the commands that give each key a living primary Region.
 fn print_promotions(plan: &Plan) {
     let moves = plan.moves();
-    let command = |it: &Move| match plan.can_leave_regions {
-        true => format!("meridian promote --from {}", it.from_region),
-        false => format!("meridian promote {} --to {}", it.key_id, it.to_region),
-    };
+    let command = |wanted: &Move| format!("meridian promote --from {}", wanted.from_region);
     let commands: BTreeSet<String> = moves.iter().map(command).collect();
     if commands.is_empty() {
         return;
