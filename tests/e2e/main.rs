@@ -80,6 +80,7 @@ mod restored;
 mod revoked_grants;
 mod revoked_operators;
 mod roles;
+mod saved_clusters;
 mod scheduled_rotation;
 mod secrets;
 mod self_restore;

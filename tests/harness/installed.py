@@ -32,8 +32,8 @@ class Installed:
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
         command = [binary, "init", "--out", str(self.directory), "--cluster-id", cluster_id, "--account", ACCOUNT]
         command += [word for region, host in hosts.items() for word in ("--region", f"{region}={host}")]
-        # A script that needs backups brings its key pair.
-        if "--backup-recipient" not in options:
+        # A script that needs backups brings its key pair. Versions before 1.0 set up none without one.
+        if "--backup-recipient" not in options and "--no-backup" in output_of(binary, "init", "--help"):
             command.append("--no-backup")
         subprocess.run([*command, *options], check=True, capture_output=True, timeout=COMMAND_SECONDS)
         for region in hosts:

@@ -40,7 +40,15 @@ struct Node {
     program: PathBuf,
     /// Variables for every start.
     environment: Vec<(String, String)>,
+    /// Further arguments of `meridian node` for every start.
+    arguments: Vec<String>,
     process: Option<Child>,
+}
+
+impl Node {
+    fn new(region: &str, host: String, program: PathBuf) -> Self {
+        Self { region: region.to_owned(), host, program, environment: Vec::new(), arguments: Vec::new(), process: None }
+    }
 }
 
 impl Installed {
@@ -86,22 +94,38 @@ impl Installed {
     }
 
     fn create(program: &Path, regions: &[&str], witnesses: &[&str], options: &[&str]) -> Self {
-        let work = tempfile::Builder::new().prefix("meridian-test-").tempdir().expect("a directory can be made").keep();
-        let base = ports::free_base();
-        // All of 127.0.0.0/8 belongs to this machine, so each Region can have an address with the same ports.
-        let hosts = (2_u8..).map(|last| format!("127.0.0.{last}"));
-        let nodes = regions.iter().chain(witnesses).zip(hosts);
-        let node = |(region, host): (&&str, String)| Node {
-            region: (*region).to_owned(),
-            host,
-            program: program.to_owned(),
-            environment: Vec::new(),
-            process: None,
-        };
-        let nodes = nodes.map(node).collect();
-        let cluster = Self { work, base, nodes, has_former_files: false };
+        let cluster = Self::without_files(program, &[regions, witnesses].concat());
         cluster.init(program, regions.len(), options);
         (0..cluster.nodes.len()).for_each(|index| cluster.bind_to_its_address(index));
+        cluster
+    }
+
+    fn without_files(program: &Path, members: &[&str]) -> Self {
+        let work = tempfile::Builder::new().prefix("meridian-test-").tempdir().expect("a directory can be made").keep();
+        // All of 127.0.0.0/8 belongs to this machine, so each Region can have an address with the same ports.
+        let hosts = (2_u8..).map(|last| format!("127.0.0.{last}"));
+        let nodes = members.iter().zip(hosts).map(|(region, host)| Node::new(region, host, program.to_owned()));
+        Self { work, base: ports::free_base(), nodes: nodes.collect(), has_former_files: false }
+    }
+
+    /// Unpacks a cluster whose files have the default ports of `meridian init`, and gives it free ones.
+    pub(crate) fn unpack(archive: &Path, regions: &[&str]) -> Self {
+        let mut cluster = Self::without_files(binary::meridian(), regions);
+        let directory = cluster.directory();
+        std::fs::create_dir(&directory).expect("a directory can be made");
+        let mut tar = Command::new("tar");
+        tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg("--directory").arg(&directory);
+        assert!(tar.status().expect("tar can be run").success(), "{} is unpacked", archive.display());
+        cluster.has_former_files = !directory.join("backup-keys").exists();
+
+        let node_files = regions.iter().map(|region| directory.join(region).join("node.toml"));
+        for file in node_files.chain([directory.join("cluster.toml")]) {
+            let mut text = std::fs::read_to_string(&file).expect("the archive has the configuration");
+            for (default, offset) in [(8710, 11), (8720, 21), (8730, 31)] {
+                text = text.replace(&format!(":{default}\""), &format!(":{}\"", cluster.base + offset));
+            }
+            std::fs::write(&file, text).expect("the configuration can be written");
+        }
         cluster
     }
 
@@ -145,7 +169,7 @@ impl Installed {
             File::options().create(true).append(true).open(directory.join("node.log")).expect("a file can be made");
         let mut command = Command::new("/bin/sh");
         command.args(["-c", GUARDIAN, "sh"]).arg(&self.work).arg(&self.nodes[index].program);
-        command.args(["node", "--config", "node.toml"]).current_dir(&directory);
+        command.args(["node", "--config", "node.toml"]).args(&self.nodes[index].arguments).current_dir(&directory);
         // The setting cannot be in the file, because the former version would refuse it after a rollback.
         if self.has_former_files && self.nodes[index].program == binary::meridian() {
             command.env("MERIDIAN__BACKUP__REQUIRED", "false");
@@ -429,7 +453,7 @@ impl Installed {
         drop(self.cli(&[command.as_slice(), &["--no-wait"]].concat()).await.done());
         let program = self.nodes[0].program.clone();
         self.nodes.extract_if(.., |node| node.region == region).for_each(|mut former| end(&mut former));
-        self.nodes.push(Node { region: region.to_owned(), host, program, environment: Vec::new(), process: None });
+        self.nodes.push(Node::new(region, host, program));
         let index = self.nodes.len() - 1;
         self.bind_to_its_address(index);
         self.start_node(index, &[]);
@@ -441,6 +465,12 @@ impl Installed {
     pub fn set_environment(&mut self, region: &str, environment: &[(&str, &str)]) {
         let index = self.index(region);
         self.nodes[index].environment = environment.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+    }
+
+    /// Sets further arguments of `meridian node` for all later starts of a Region's node.
+    pub fn set_arguments(&mut self, region: &str, arguments: &[&str]) {
+        let index = self.index(region);
+        self.nodes[index].arguments = arguments.iter().map(ToString::to_string).collect();
     }
 
     /// Starts a node that may end at once.

@@ -1,7 +1,7 @@
 //! The harness for tests with real processes: clusters of the real binary, real clients, fault injection, and
 //! inspection of the data on disk. Used by `e2e`, `chaos` and the measurements; never shipped.
 //!
-//! Only `offline`, which opens the store of a stopped Region, knows anything about the product's internals.
+//! Only `offline` and `saved`, which open the store of a stopped Region, know anything about the product's internals.
 #![expect(
     clippy::expect_used,
     clippy::panic,
@@ -30,6 +30,7 @@ pub mod random;
 pub mod recording;
 pub mod released;
 pub mod requests;
+pub mod saved;
 pub mod search;
 pub mod sigv4;
 pub mod skipping;

@@ -7,5 +7,6 @@
 )]
 
 mod openraft_suite;
+mod replay;
 mod samples;
 mod storage;

@@ -1,0 +1,1 @@
+"""Saves the clusters in `vectors/clusters` with a released binary."""
