@@ -1,4 +1,4 @@
-"""Saves a killed and a lagging cluster of a released version: `python -m saved_clusters MERIDIAN COMMIT LEVEL`."""
+"""Saves a clean, a killed and a lagging cluster of a released version: `python -m saved_clusters MERIDIAN COMMIT LEVEL`."""
 
 import argparse
 import dataclasses
@@ -82,7 +82,9 @@ def save(binary: str, commit: str, level: int, ending: str) -> None:
         workload.fill()
         eventually("the filled cluster has settled", lambda: has_settled(cluster, level))
 
-        if ending == "killed":
+        if ending == "clean":
+            workload.end_clean()
+        elif ending == "killed":
             workload.end_killed()
         else:
             workload.end_lagging()
@@ -96,7 +98,7 @@ def main() -> None:
     parser.add_argument("level", type=int, help="its latest format level")
     arguments = parser.parse_args()
 
-    for ending in ("killed", "lagging"):
+    for ending in ("clean", "killed", "lagging"):
         save(arguments.binary, arguments.commit, arguments.level, ending)
         print(f"saved {arguments.commit}-{ending}")
 

@@ -124,6 +124,13 @@ class Workload:
         self.confirmed("identity", "user", "delete", "deleted")
         self.expect(secret, *REGIONS, user="deleted", error=UNKNOWN)
 
+    def end_clean(self) -> None:
+        """Stops all nodes in good order."""
+        self.change_access(*REGIONS)
+        self.change_regional_properties()
+        for region in REGIONS:
+            self.stop(region)
+
     def end_killed(self) -> None:
         """Kills all nodes directly after changes in each Region. A replication and a rotation may be unfinished."""
         self.change_access(*REGIONS)
