@@ -12,6 +12,7 @@ mod history;
 pub mod identity;
 mod journal;
 mod key_set;
+mod legacy_rules;
 mod losses;
 mod membership;
 mod operators;
@@ -38,6 +39,7 @@ pub use format_level::FormatLevel;
 pub use history::{HOLDINGS_MAX, Holding, HoldingEnd, KeyHistory, Mark};
 pub use journal::{JOURNAL_MAX, JournalEntry, SharedChange};
 pub use key_set::{Activation, BOXES_MAX, Holder, HolderStatus, KeySet, MaterialVersion, SealedBox};
+pub(crate) use legacy_rules::Rule;
 pub use losses::{LossRecord, LostItems};
 pub use membership::{
     ADDRESS_BYTES_MAX, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember, RELEASED_MAX,

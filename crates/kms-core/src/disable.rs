@@ -29,7 +29,7 @@ enum Phase {
 }
 
 impl DisableOrder {
-    /// The value before the first order. Any other needs [`FormatLevel::APPLICATIONS`].
+    /// The value before the first order.
     pub const NONE: Self = Self { number: 0, phase: Phase::Ended };
     /// Set in the stored form while the order holds.
     const HOLDS_BIT: u64 = 1 << 63;
@@ -68,26 +68,17 @@ impl DisableOrder {
     }
 
     /// Returns the lowest level at which every member reads the order.
-    pub(crate) fn level(self) -> FormatLevel {
-        if self.holds() {
-            FormatLevel::SAFE_DEFAULTS
-        } else if self == Self::NONE {
-            FormatLevel::FIRST
-        } else {
-            FormatLevel::APPLICATIONS
-        }
+    pub(crate) const fn level(self) -> FormatLevel {
+        if self.holds() { FormatLevel::SAFE_DEFAULTS } else { FormatLevel::FLOOR }
     }
 
     /// Returns the greatest order up to this one that a control log at this level can have. A log that has gone back to before
     /// an upgrade still disables the key, and gets the order itself when its level rises.
     pub(crate) fn at_level(self, level: FormatLevel) -> Self {
-        if level >= self.level() {
-            self
-        } else if level >= FormatLevel::APPLICATIONS {
-            Self { number: self.number.saturating_sub(1), phase: Phase::Ended }
-        } else {
-            Self::NONE
+        if self.holds() && level < FormatLevel::SAFE_DEFAULTS {
+            return Self { number: self.number.saturating_sub(1), phase: Phase::Ended };
         }
+        self
     }
 
     /// Refuses the operations that would make the key usable, here or in another Region, while the order holds.

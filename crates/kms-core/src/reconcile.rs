@@ -7,8 +7,8 @@ mod task;
 pub use task::{Install, Place, Task};
 
 use crate::control::{
-    ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
-    MaterialVersion, RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
+    ControlBody, ControlState, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet, MaterialVersion,
+    RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
 };
 use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, RegionalBody, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
@@ -216,7 +216,6 @@ pub fn withdrawn_report(
 pub fn outdated_boxes(
     entry: &RegionEntry,
     (set, record): (&KeySet, &KeyRecord),
-    level: FormatLevel,
     opens: impl Fn(&KeyMaterialId, &SealedBox) -> bool,
 ) -> Option<ControlBody> {
     let holder = set.holders.get(&entry.region).filter(|holder| holder.added_at == record.created_at)?;
@@ -227,7 +226,7 @@ pub fn outdated_boxes(
         !holder.unopened.contains(id) && sealed.is_some_and(|sealed| !opens(id, sealed))
     };
     let materials: BTreeSet<_> = earlier.filter(is_outdated).collect();
-    if materials.is_empty() { None } else { set.report_unopened(&entry.region, materials, level) }
+    if materials.is_empty() { None } else { set.report_unopened(&entry.region, materials) }
 }
 
 fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {

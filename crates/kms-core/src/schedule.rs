@@ -54,6 +54,10 @@ pub fn due(
     now: Timestamp,
     limit: usize,
 ) -> Vec<Due> {
+    if control.is_below_floor() {
+        return Vec::new();
+    }
+
     let rotations = regional.rotations_due(now).map(|record| Due::RotateKey(record.key_id));
     if knowledge == Knowledge::MayBeBehind {
         return rotations.take(limit).collect();

@@ -47,6 +47,8 @@ pub struct Finding {
 impl Finding {
     /// The name of the finding of a Region that can make no shared change.
     pub const CANNOT_COMMIT: &str = "cannot-commit";
+    /// The name of the finding of a Region below the floor, which `meridian upgrade finish` ends.
+    pub const MIGRATING: &str = "migrating";
     /// The name of the finding that an expired lease causes.
     pub const LEASE_EXPIRED: &str = "lease-expired";
     /// The name of the finding of an empty node that founds no cluster beside its installation's folder.
@@ -65,7 +67,7 @@ impl Finding {
     pub const OUTDATED_FILE: &str = "outdated-file";
 
     fn new(name: &'static str, impact: Impact, cause: String, next_step: impl Into<String>) -> Self {
-        Self { name, impact, is_part_of_start: false, level: FormatLevel::FIRST, cause, next_step: next_step.into() }
+        Self { name, impact, is_part_of_start: false, level: FormatLevel::FLOOR, cause, next_step: next_step.into() }
     }
 
     fn of_start(self) -> Self {
@@ -89,6 +91,7 @@ pub fn findings(condition: &Condition) -> Vec<Finding> {
         of_process,
         of_founding,
         of_clones,
+        of_migration,
         of_membership,
         control_log::findings,
         of_start,
@@ -156,6 +159,16 @@ fn of_clones(condition: &Condition) -> Vec<Finding> {
         Finding::new("second-node", Impact::Unhealthy, cause, step)
     };
     condition.cloned_regions.iter().map(finding).collect()
+}
+
+fn of_migration(condition: &Condition) -> Vec<Finding> {
+    let Some(FormatLevel(level)) = condition.migrates_from else { return Vec::new() };
+    let cause = format!(
+        "{} has data of format level {level}, which is being migrated. It serves cryptography, but accepts no change.",
+        condition.region
+    );
+    let step = "When every Region runs this version, run `meridian upgrade finish`.";
+    vec![Finding::new(Finding::MIGRATING, Impact::Unhealthy, cause, step)]
 }
 
 fn of_membership(it: &Condition) -> Vec<Finding> {

@@ -81,12 +81,6 @@ impl KeyMaterial {
         self.spec
     }
 
-    /// Returns whether this is an HMAC key that is longer than its hash. Versions before 0.4 cannot read one.
-    #[must_use]
-    pub fn is_long_mac_key(&self) -> bool {
-        matches!(Form::of(self.spec), Some(Form::Mac(usual)) if self.secret.len() > usual)
-    }
-
     /// Returns the material ID for a key ID: HKDF-SHA256 of the material, its spec and the key ID. Collision resistant,
     /// so it commits to the material; one way, so it can be public.
     #[must_use]

@@ -151,16 +151,6 @@ impl ConditionKey {
         matches!(self, Self::Elsewhere(name) if is_of_xks(name)) && ARRIVING_AS.iter().any(is_missed)
     }
 
-    /// Returns whether versions before format level 7 take the key for absent in requests that they accept.
-    pub(crate) fn is_new(&self) -> bool {
-        match self {
-            Self::Named(NamedKey::FederatedProvider | NamedKey::Referer) => true,
-            Self::Claim(claim) => claim.is_of_provider() && !claim.stays_with_session(),
-            Self::Elsewhere(name) => matches!(&**name, "sts:roleauthorizedbyidp" | "iam:awsservicename"),
-            _ => false,
-        }
-    }
-
     /// Returns whether a request can have several values.
     pub(crate) fn is_multi_valued(&self) -> bool {
         matches!(self, Self::Named(named) if named.is_multi_valued())

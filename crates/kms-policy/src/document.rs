@@ -136,13 +136,6 @@ impl PolicyDocument {
         self.statements.iter().find_map(Statement::open_issuer)
     }
 
-    /// Returns the key of a guard that versions before format level 7 accept but never apply.
-    #[must_use]
-    pub fn new_guard(&self) -> Option<String> {
-        let mut keys = self.statements.iter().flat_map(Statement::guarding_keys);
-        keys.find(|key| key.is_new()).map(|key| key.name().into_owned())
-    }
-
     /// Returns whether an Allow has an action of the IAM API, whatever its resources and conditions.
     #[must_use]
     pub fn may_allow_iam(&self) -> bool {

@@ -16,8 +16,6 @@ pub const KEY_POLICY_CHARS_MAX: usize = 32_768;
 pub const KEY_POLICY_BYTES_MAX: usize = 131_072;
 /// Largest policy of a user or role, in bytes. AWS's largest managed policies fit with their indentation.
 pub const DIRECTORY_POLICY_BYTES_MAX: usize = 262_144;
-/// The same limit before format level 7.
-pub const EARLIER_DIRECTORY_POLICY_BYTES_MAX: usize = 32_768;
 /// Shortest and longest waiting period before a key is deleted, in days.
 pub const DELETION_WINDOW_DAYS: std::ops::RangeInclusive<u32> = 7..=30;
 /// Waiting period when the caller specifies none, in days.

@@ -12,9 +12,9 @@ mod witness;
 
 use super::{
     ActivateMaterial, Activation, AddReplica, Applied, ControlBody, ControlChange, ControlCommand, ControlEffect,
-    ControlOutcome, ControlState, CreateKeySet, FORMER_SIGNING_KEYS_MAX, FormatLevel, Holder, HolderStatus,
-    JOURNAL_MAX, JournalEntry, KEYS_PER_COMMAND_MAX, KeptProperties, KeySet, Mark, MaterialVersion, RecentProposals,
-    Refusal, RegionEntry, RegionRecovery, RegionRole, RegisterRegion, SetRotation, SharedChange, StageMaterial,
+    ControlOutcome, ControlState, CreateKeySet, FORMER_SIGNING_KEYS_MAX, Holder, HolderStatus, JOURNAL_MAX,
+    JournalEntry, KEYS_PER_COMMAND_MAX, KeptProperties, KeySet, Mark, MaterialVersion, RecentProposals, Refusal,
+    RegionEntry, RegionRecovery, RegionRole, RegisterRegion, Rule, SetRotation, SharedChange, StageMaterial,
     UpdatePrimary,
 };
 use crate::disable::DisableOrder;
@@ -138,8 +138,7 @@ impl ControlState {
         if too_long || (body.role == RegionRole::Witness) != body.sealing_public_key.is_empty() {
             return Err(Refusal::Malformed);
         }
-        // The released version accepts every new sealing key, and all members must reach the same state.
-        if let Some(old) = old.filter(|_| self.format_level >= FormatLevel::RECOVERY) {
+        if let Some(old) = old.filter(|_| self.follows(Rule::ConfirmedSealingKeys)) {
             return self.renew_line(old, at, body);
         }
         // Boxes identify the sealing key by this time, so two keys must not share one.
@@ -220,8 +219,8 @@ impl ControlState {
         let mut set = self.set(key_id)?;
         let holder = set.holders.get_mut(region).filter(|h| h.added_at == added_at).ok_or(Refusal::NoReplica)?;
         let before = std::mem::replace(&mut holder.status, HolderStatus::Ready);
-        if let (HolderStatus::Creating(properties), true) = (before, self.format_level >= FormatLevel::RECOVERY) {
-            let is_stamped = self.format_level >= FormatLevel::STAMPS;
+        if let (HolderStatus::Creating(properties), true) = (before, self.follows(Rule::KeptProperties)) {
+            let is_stamped = self.follows(Rule::Stamps);
             let stamps = is_stamped.then(|| KeyStamps {
                 base: self.beginning(key_id, region, holder),
                 disable_order: holder.added_after,
@@ -332,7 +331,7 @@ impl ControlState {
         let mut set = self.set_as_primary(region, &body.key_id, body.expected_epoch)?;
         check_schedule(&set, body.schedule)?;
         set.rotation = body.schedule;
-        if self.format_level >= FormatLevel::STAMPS {
+        if self.follows(Rule::Stamps) {
             set.rotation_set_at = at.max(set.rotation_set_at.plus(Duration::from_millis(1)));
         }
         put(set)

@@ -3,7 +3,7 @@
 //! A name does not identify a cluster, because a restore test and a second installation have the same one. Its Regions'
 //! signing keys do. Each backup names them, so two backups are of one cluster if they share a key.
 
-use super::{ControlState, FormatLevel, MEMBERS_MAX};
+use super::{ControlState, MEMBERS_MAX};
 use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::fmt;
@@ -106,8 +106,7 @@ impl ControlState {
     pub fn has_only_own_history(&self) -> bool {
         let has_changes = self.regions().any(|entry| !entry.recovery.positions.0.is_empty());
         let is_in_use = has_changes || self.key_sets().next().is_some();
-        // Below this level, a restore leaves no record.
-        is_in_use && self.restored_from().0.is_empty() && self.format_level() >= FormatLevel::APPLICATIONS
+        is_in_use && self.restored_from().0.is_empty()
     }
 
     /// Returns whether a restored backup names a Region that has not been restored itself.
@@ -124,7 +123,7 @@ impl ControlState {
     }
 
     /// Returns whether a Region's source is of another cluster than the one that this cluster was restored from.
-    /// A source from below [`FormatLevel::APPLICATIONS`] has only its own key, so it is compared only if this Region has
+    /// A source from below format level 10 has only its own key, so it is compared only if this Region has
     /// had a source before.
     #[must_use]
     pub fn is_second_cluster(&self, region: &RegionName, source: &ClusterKeys, names_all_keys: bool) -> bool {

@@ -1,6 +1,6 @@
 //! Single-Region keys that were destroyed, so that a backup does not bring them back unnoticed.
 
-use super::{ControlBody, ControlState, FormatLevel, RecoveryBody};
+use super::{ControlBody, ControlState, RecoveryBody};
 use crate::regional::{RegionalState, Removal};
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ pub const DESTROYED_REPORT_MAX: usize = 1_000;
 /// A single-Region key that was destroyed after its waiting period.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DestroyedKey {
-    /// The time of its tombstone, or of its report below [`FormatLevel::STAMPS`]. A later key state makes it void.
+    /// The time of its tombstone, or of its report below format level 8. A later key state makes it void.
     pub at: Timestamp,
     /// The key.
     pub key_id: KeyId,
@@ -21,8 +21,7 @@ pub struct DestroyedKey {
     pub region: RegionName,
 }
 
-/// Reports single-Region keys that the proposing Region has destroyed, below [`FormatLevel::STAMPS`]. Needs
-/// [`FormatLevel::MEMBERS`].
+/// Reports single-Region keys that the proposing Region has destroyed, if one has no tombstone: 0.1 and 0.2 wrote none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportDestroyed(pub BTreeSet<KeyId>);
 
@@ -44,16 +43,15 @@ impl ControlState {
         self.destroyed.contains(&DestroyedKey { at, key_id, region: region.clone() })
     }
 
-    /// Returns the command that reports destroyed keys of a Region, and those keys. `None` if there is none to report, or
-    /// a member cannot read the command.
+    /// Returns the command that reports destroyed keys of a Region, and those keys. `None` if there is none to report.
     #[must_use]
     pub fn report_of_destroyed(&self, regional: &RegionalState) -> Option<(ControlBody, BTreeSet<KeyId>)> {
         let keys: BTreeSet<KeyId> = regional.unreported().take(DESTROYED_REPORT_MAX).copied().collect();
         let timed = keys.iter().map(|key_id| Some((*key_id, regional.removal(&Removal::Key(*key_id))?.time())));
-        let body = match timed.collect::<Option<_>>().filter(|_| self.format_level() >= FormatLevel::STAMPS) {
+        let body = match timed.collect::<Option<_>>() {
             Some(timed) => ControlBody::Recovery(RecoveryBody::ReportDestructions(timed)),
             None => ControlBody::ReportDestroyed(ReportDestroyed(keys.clone())),
         };
-        (!keys.is_empty() && self.format_level() >= body.level()).then_some((body, keys))
+        (!keys.is_empty()).then_some((body, keys))
     }
 }

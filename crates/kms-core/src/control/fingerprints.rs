@@ -21,7 +21,7 @@ pub enum FileKind {
     Principals,
     /// The recipient of the backup folder.
     Recipient,
-    /// The node's certificate, as a [`NodeCertificate`]. Needs [`super::FormatLevel::STABLE`].
+    /// The node's certificate, as a [`NodeCertificate`].
     Certificate,
 }
 

@@ -35,8 +35,7 @@ pub struct KeyHistory {
     pub restored: bool,
     /// Holdings in the order in which they began; for one command by material and Region.
     pub holdings: Vec<Holding>,
-    /// When each Region last lost a key resource that had no material, which no holding shows. Needs
-    /// [`super::FormatLevel::STAMPS`].
+    /// When each Region last lost a key resource that had no material, which no holding shows.
     pub empty_removals: BTreeMap<RegionName, Mark>,
 }
 

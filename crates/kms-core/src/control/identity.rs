@@ -28,7 +28,7 @@ pub(crate) use switch::with_enabled;
 pub use switch::{Position, Switch, Switched};
 
 use super::{FormatLevel, SealedBox};
-use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RegionName, RoleId, Timestamp};
+use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RegionName, RoleId, Timestamp, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -162,10 +162,10 @@ pub enum IdentityBody {
         boxes: RecipientBoxes,
     },
     /// Stores a row from a backup: a user, a role, an access key, a managed policy, a deleted principal, the switch of
-    /// the IAM API, or the time of the backup. Needs [`FormatLevel::COPIES`].
+    /// the IAM API, or the time of the backup.
     Restore(IdentityChange),
     /// Makes a change unless the directory has changed since the proposer read it. So whatever the proposer has checked,
-    /// such as the permissions of its caller, still holds. Needs [`FormatLevel::COPIES`].
+    /// such as the permissions of its caller, still holds.
     Edit {
         /// [`super::ControlState::journal_end`] of the state that the proposer has read.
         seen: u64,
@@ -203,7 +203,7 @@ pub enum DirectoryEdit {
     DeleteAccessKey(AccessKeyId),
     /// Deletes a managed policy to which no user or role refers.
     DeletePolicy(PolicyId),
-    /// Deletes an instance profile. Needs [`FormatLevel::STAMPS`].
+    /// Deletes an instance profile.
     DeleteProfile(ProfileId),
 }
 
@@ -264,14 +264,23 @@ pub enum IdentityChange {
     DeletePolicy(PolicyId),
     /// The IAM API was switched on or off.
     PutIamApi(bool),
-    /// An instance profile is new or changed. Needs [`FormatLevel::STAMPS`].
+    /// An instance profile is new or changed.
     PutProfile(Arc<ProfileEntry>),
     /// An instance profile was deleted.
     DeleteProfile(ProfileId),
-    /// The directory or the residency rules have changed. Needs [`FormatLevel::STAMPS`].
+    /// The directory or the residency rules have changed.
     PutRevision(Revision),
-    /// A revision has ended a pause. Needs [`FormatLevel::STABLE`].
+    /// A revision has ended a pause.
     PutPause(Pause),
-    /// A request has opened or closed access. Needs [`FormatLevel::STAMPS`].
+    /// A request has opened or closed access.
     PutSwitch(Switch),
+}
+
+/// Returns whether one user or role can have these inline policies: a few of any size, or any number within AWS's limit on their size.
+#[must_use]
+pub fn inline_policies_fit(policies: &BTreeMap<IamName, String>) -> bool {
+    let bytes: usize = policies.values().map(String::len).sum();
+    let characters = policies.values().flat_map(|text| text.chars()).filter(|c| !c.is_whitespace());
+    policies.len() <= limits::POLICIES_PER_PRINCIPAL_MAX
+        || bytes <= limits::DIRECTORY_POLICY_BYTES_MAX && characters.count() <= limits::INLINE_POLICY_CHARS_MAX
 }

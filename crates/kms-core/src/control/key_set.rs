@@ -1,6 +1,6 @@
 //! The shared properties of a multi-Region key.
 
-use super::{FormatLevel, InitialProperties, KeptProperties};
+use super::{FormatLevel, InitialProperties, KeptProperties, Rule};
 use crate::RotationSchedule;
 use crate::disable::DisableOrder;
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RegionName, RotationType, Timestamp};
@@ -32,13 +32,13 @@ pub struct KeySet {
     /// The number of changes of the primary, starting from 1. It includes those in a cluster from which the key has returned.
     pub epoch: u64,
     /// The epoch at which a source shows `primary` as the primary Region, or 0 if none does. `None` unless a restore has
-    /// chosen that Region. Needs [`FormatLevel::EVIDENCE`].
+    /// chosen that Region.
     pub primary_claim: Option<u64>,
     /// Every Region that holds the key, including the primary.
     pub holders: BTreeMap<RegionName, Holder>,
     /// Automatic rotation; `None` when off.
     pub rotation: Option<RotationSchedule>,
-    /// When a caller last set `rotation`, by which a restore orders its sources. Zero below [`super::FormatLevel::STAMPS`].
+    /// When a caller last set `rotation`, by which a restore orders its sources. Zero below format level 8.
     pub rotation_set_at: Timestamp,
     /// The latest order to disable the key in all its Regions.
     pub disable_order: DisableOrder,
@@ -200,7 +200,7 @@ impl KeySet {
     /// Returns whether the key can have this many versions.
     pub(crate) fn has_room_for(&self, versions: usize, level: FormatLevel) -> bool {
         // A log that has gone back can accept a second first import, and a merge keeps both.
-        let merges_imports = self.is_external() && level >= FormatLevel::STAMPS;
+        let merges_imports = self.is_external() && level.has(Rule::MergedImports);
         versions.saturating_mul(self.holders.len()) <= BOXES_MAX
             && (self.spec == KeySpec::SymmetricDefault || merges_imports || versions <= 1)
     }

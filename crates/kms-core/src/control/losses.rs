@@ -3,7 +3,7 @@
 //! The control log keeps it through a lost disk. The Region's backups have a copy, because the log can go back or be lost too.
 
 use super::fingerprints::{FINGERPRINT_BYTES_MAX, HISTORY_MAX};
-use super::{ControlState, Fingerprints, FormatLevel, RegionEntry, RegionRole, SecretId};
+use super::{ControlState, Fingerprints, RegionEntry, RegionRole, SecretId};
 use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -94,7 +94,7 @@ impl ControlState {
             withdrawn_secrets: recovery.secrets.withdrawn.clone(),
             files_accepted_at: recovery.secrets.accepted_at,
         };
-        (self.format_level >= FormatLevel::STABLE && record != LossRecord::default()).then_some(record)
+        (record != LossRecord::default()).then_some(record)
     }
 
     /// Returns whether a Region's report of a record would change anything.

@@ -71,7 +71,7 @@ impl MemberStanding {
     }
 }
 
-/// Changes of the members. All of them need [`super::FormatLevel::MEMBERS`].
+/// Changes of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipBody {
     /// Records the members that founded the cluster. Has no effect once members are recorded.
@@ -92,7 +92,6 @@ pub enum MembershipBody {
         /// Its node.
         node_id: u64,
         /// Members whose copies the operator's plan counts on. The change is refused unless all of them are present.
-        /// Any entry needs [`super::FormatLevel::COPIES`].
         relies_on: BTreeSet<u64>,
     },
     /// Ends the replicas of these keys in a Region that is being removed. At most [`RELEASED_MAX`].
@@ -103,7 +102,7 @@ pub enum MembershipBody {
         keys: BTreeSet<KeyId>,
     },
     /// Ends keys that only this Region holds, because an operator accepts their loss. From
-    /// [`super::FormatLevel::COPIES`] on, another holder becomes the primary Region of any other key, whatever its state:
+    /// format level 7 on, another holder becomes the primary Region of any other key, whatever its state:
     /// it may return with the material. At most [`RELEASED_MAX`].
     GiveUpKeys {
         /// The Region's node.

@@ -1,11 +1,11 @@
 //! Outcomes of recent proposals, so that a repeated proposal takes effect once.
 
-use super::{ControlOutcome, FormatLevel, ProposalId};
+use super::{ControlOutcome, FormatLevel, ProposalId, Rule};
 use std::collections::BTreeMap;
 
 /// How many outcomes are kept. A proposer repeats a proposal for ten seconds, in which a cluster commits fewer changes.
 pub const RECENT_PROPOSALS: u64 = 32_768;
-/// How many are kept below [`FormatLevel::STAMPS`].
+/// How many are kept without [`Rule::ManyRecentOutcomes`].
 const RECENT_PROPOSALS_BEFORE_STAMPS: u64 = 4_096;
 
 /// A ring buffer of recent outcomes.
@@ -43,7 +43,8 @@ impl RecentProposals {
     /// raising the level drops no outcome early.
     #[must_use]
     pub fn slot(sequence: u64, level: FormatLevel) -> u64 {
-        let length = if level >= FormatLevel::STAMPS { RECENT_PROPOSALS } else { RECENT_PROPOSALS_BEFORE_STAMPS };
+        let length =
+            if level.has(Rule::ManyRecentOutcomes) { RECENT_PROPOSALS } else { RECENT_PROPOSALS_BEFORE_STAMPS };
         sequence.checked_rem(length).unwrap_or_default()
     }
 

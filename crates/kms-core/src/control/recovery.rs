@@ -25,15 +25,15 @@ pub struct RegionRecovery {
     pub store_lost_at: Option<Timestamp>,
     /// The files that the Region uses and has used. They stay on record when it leaves.
     pub fingerprints: Fingerprints,
-    /// How far its own changes go. Empty below [`FormatLevel::EVIDENCE`].
+    /// How far its own changes go. Empty below format level 9.
     pub positions: Positions,
     /// What it has restored of a lost cluster. It stays on record when the Region leaves.
     pub cluster_restore: ClusterRestore,
     /// Whether its audit log has a mirror, so that a new disk expects one too.
     pub is_mirrored: bool,
-    /// The secrets in its files. Empty below [`FormatLevel::STABLE`].
+    /// The secrets in its files. Empty below format level 11.
     pub secrets: Secrets,
-    /// The lost changes that it has found. It stays on record when the Region leaves. Empty below [`FormatLevel::STABLE`].
+    /// The lost changes that it has found. It stays on record when the Region leaves. Empty below format level 11.
     pub lost_items: LostItems,
 }
 
@@ -63,7 +63,7 @@ pub struct UnconfirmedKeys {
     /// Encoded HPKE public key; empty for a witness.
     pub sealing_public_key: Vec<u8>,
     /// Encoded public key that verifies signatures. Empty if it was registered below
-    /// [`super::FormatLevel::SIGNING_KEYS`], where signing keys took effect at once.
+    /// format level 5, where signing keys took effect at once.
     pub signing_public_key: Vec<u8>,
     /// When the Region registered them.
     pub since: Timestamp,
@@ -91,9 +91,9 @@ pub struct KeptProperties {
     /// Whether the key was enabled. A key that was pending deletion is restored as disabled, as after
     /// `CancelKeyDeletion`.
     pub enabled: bool,
-    /// Whether its deletion is scheduled. `false` below [`FormatLevel::STAMPS`].
+    /// Whether its deletion is scheduled. `false` below format level 8.
     pub awaits_deletion: bool,
-    /// The stamps of these properties, and the tombstones of tags and imports. `None` below [`FormatLevel::STAMPS`].
+    /// The stamps of these properties, and the tombstones of tags and imports. `None` below format level 8.
     pub stamps: Option<KeyStamps>,
 }
 
@@ -122,9 +122,9 @@ impl KeptProperties {
     /// Returns the present properties of a key resource, or `None` while it is being created.
     #[must_use]
     pub fn of(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Option<Self> {
-        let (properties, stamps) = (InitialProperties::of(record), kept_stamps(record, stamps, level));
+        let (properties, stamps) = (InitialProperties::of(record), Some(kept_stamps(record, stamps, level)));
         let enabled = record.lifecycle == Lifecycle::Enabled;
-        let awaits_deletion = awaits_deletion(record, level);
+        let awaits_deletion = record.state().is_pending_deletion();
         (record.lifecycle != Lifecycle::Creating).then_some(Self { properties, enabled, awaits_deletion, stamps })
     }
 
@@ -133,8 +133,8 @@ impl KeptProperties {
     pub fn match_record(&self, record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> bool {
         self.properties.match_record(record)
             && self.enabled == (record.lifecycle == Lifecycle::Enabled)
-            && self.awaits_deletion == awaits_deletion(record, level)
-            && self.stamps == kept_stamps(record, stamps, level)
+            && self.awaits_deletion == record.state().is_pending_deletion()
+            && self.stamps == Some(kept_stamps(record, stamps, level))
     }
 
     /// Returns a key resource with these properties, and without material.
@@ -152,38 +152,15 @@ impl KeptProperties {
         }
     }
 
-    /// Returns the order to disable the key that the key state carries, if it has one.
-    pub(super) fn disable_order(&self) -> Option<DisableOrder> {
-        self.stamps.as_ref().map(|stamps| stamps.disable_order).filter(|order| *order != DisableOrder::NONE)
-    }
-
     /// Returns whether the resource has returned from a source.
     pub(super) fn has_lineage(&self) -> bool {
         self.stamps.as_ref().is_some_and(|stamps| stamps.lineage.is_some())
     }
-
-    /// Returns the level of a command with these properties. `otherwise` is its level without them.
-    pub(super) fn level(&self, otherwise: FormatLevel) -> FormatLevel {
-        if let Some(order) = self.disable_order() {
-            order.level()
-        } else if self.has_lineage() {
-            FormatLevel::EVIDENCE
-        } else if self.stamps.is_some() || self.awaits_deletion {
-            FormatLevel::STAMPS
-        } else {
-            self.properties.level(otherwise).max(otherwise)
-        }
-    }
-}
-
-fn awaits_deletion(record: &KeyRecord, level: FormatLevel) -> bool {
-    level >= FormatLevel::STAMPS && record.state().is_pending_deletion()
 }
 
 /// Returns the stamps that the control log keeps. It has no imported material, so of an import it keeps only a tombstone.
-fn kept_stamps(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Option<KeyStamps> {
-    let lineage = stamps.lineage.filter(|_| level >= FormatLevel::EVIDENCE);
-    let mut kept = KeyStamps { listed: Stamp::UNKNOWN, lineage, ..stamps.clone() };
+fn kept_stamps(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> KeyStamps {
+    let mut kept = KeyStamps { listed: Stamp::UNKNOWN, ..stamps.clone() };
     kept.own.retain(|property, _| !matches!(property, Property::Import(id) if record.has_material(id)));
     kept.disable_order = kept.disable_order.at_level(level);
     // The key set has the schedule with its own time.
@@ -192,10 +169,10 @@ fn kept_stamps(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Op
     for version in deleted {
         kept.own.entry(Property::Import(version.material_id)).or_insert(stamps.listed);
     }
-    (level >= FormatLevel::STAMPS).then_some(kept)
+    kept
 }
 
-/// Commands for recovery. All of them need [`super::FormatLevel::RECOVERY`].
+/// Commands for recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RecoveryBody {
     /// Stores the proposing Region's wrapped keys in its entry.
@@ -216,11 +193,9 @@ pub enum RecoveryBody {
         /// The signing key that the operator has confirmed; empty if only the sealing key awaits confirmation.
         signing_public_key: Vec<u8>,
     },
-    /// Reports single-Region keys that the proposing Region has destroyed, each with the time of its tombstone. Needs
-    /// [`FormatLevel::STAMPS`].
+    /// Reports single-Region keys that the proposing Region has destroyed, each with the time of its tombstone.
     ReportDestructions(BTreeMap<KeyId, Timestamp>),
     /// Removes a destruction from the record, because an operator has brought the key back to the proposing Region.
-    /// Needs [`super::FormatLevel::COPIES`].
     WithdrawDestruction {
         /// The single-Region key.
         key_id: KeyId,
@@ -235,7 +210,7 @@ pub enum RecoveryBody {
         added_at: Timestamp,
         /// The versions whose boxes do not open.
         materials: BTreeSet<KeyMaterialId>,
-        /// The checksum of those boxes, so that a late report leaves new ones alone. Needs [`FormatLevel::EVIDENCE`].
+        /// The checksum of those boxes, so that a late report leaves new ones alone.
         checksum: Option<u64>,
     },
     /// Delivers material that a holder has sealed again for a Region that reported it.
@@ -251,24 +226,23 @@ pub enum RecoveryBody {
     },
     /// Adds material versions, boxes and a holder from the proposing Region's backup.
     RestoreMaterial(Box<RestoreMaterial>),
-    /// Reports files that the proposing Region uses now. Needs [`super::FormatLevel::STAMPS`].
+    /// Reports files that the proposing Region uses now.
     ReportFingerprints(BTreeMap<FileKind, String>),
-    /// Reports how far the proposing Region's own changes go. Needs [`FormatLevel::EVIDENCE`].
+    /// Reports how far the proposing Region's own changes go.
     ReportPositions(ReportPositions),
-    /// Returns an order that the proposing holder has applied, and that the control log has lost. Needs
-    /// [`FormatLevel::APPLICATIONS`].
+    /// Returns an order that the proposing holder has applied, and that the control log has lost.
     ReturnDisableOrder(KeyId, DisableOrder),
-    /// Adds to what the proposing Region has restored of a lost cluster. Needs [`FormatLevel::APPLICATIONS`].
+    /// Adds to what the proposing Region has restored of a lost cluster.
     ReportRestore(ClusterRestore),
-    /// Reports whether the proposing Region's audit log has a mirror. Needs [`FormatLevel::APPLICATIONS`].
+    /// Reports whether the proposing Region's audit log has a mirror.
     ReportMirror(bool),
-    /// Reports the secrets in the proposing Region's files. Needs [`FormatLevel::STABLE`].
+    /// Reports the secrets in the proposing Region's files.
     ReportSecrets(SecretsInUse),
-    /// An operator lets the proposing Region keep the secrets that others have withdrawn. Needs [`FormatLevel::STABLE`].
+    /// An operator lets the proposing Region keep the secrets that others have withdrawn.
     AcceptSecrets,
-    /// Adds what the proposing Region has found in its backups or its former log. Needs [`FormatLevel::STABLE`].
+    /// Adds what the proposing Region has found in its backups or its former log.
     ReportLosses(Box<LossRecord>),
-    /// An operator accepts the loss of the items that the proposing Region reports. Needs [`FormatLevel::STABLE`].
+    /// An operator accepts the loss of the items that the proposing Region reports.
     AcceptLostItems,
 }
 
@@ -279,10 +253,9 @@ impl super::KeySet {
         &self,
         region: &RegionName,
         materials: BTreeSet<KeyMaterialId>,
-        level: FormatLevel,
     ) -> Option<super::ControlBody> {
         let (key_id, added_at) = (self.key_id, self.holders.get(region)?.added_at);
-        let checksum = (level >= FormatLevel::EVIDENCE).then(|| self.checksum_of_boxes(region, &materials));
+        let checksum = Some(self.checksum_of_boxes(region, &materials));
         Some(super::ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id, added_at, materials, checksum }))
     }
 

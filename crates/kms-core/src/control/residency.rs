@@ -35,7 +35,7 @@ pub struct ResidencyException {
     pub key_id: KeyId,
     /// The Region of the replica.
     pub region: RegionName,
-    /// The rule's name. An exception from before [`super::FormatLevel::EVIDENCE`] has none, and is for every rule.
+    /// The rule's name. An exception from before format level 9 has none, and is for every rule.
     pub rule: Option<String>,
 }
 

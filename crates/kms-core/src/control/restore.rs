@@ -1,8 +1,8 @@
 //! Multi-Region keys and their material that return from a backup.
 
 use super::{
-    ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeySet, Mark, MaterialVersion, MemberStanding,
-    SealedBox, SharedChange,
+    ControlState, Holder, HoldingEnd, KeptProperties, KeySet, Mark, MaterialVersion, MemberStanding, Rule, SealedBox,
+    SharedChange,
 };
 use crate::RotationSchedule;
 use crate::regional::Stamp;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreKeySet(pub Arc<KeySet>);
 
-/// Adds to a key set what the proposing Region's backup has. Needs [`super::FormatLevel::COPIES`].
+/// Adds to a key set what the proposing Region's backup has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreMaterial {
     /// The key.
@@ -25,11 +25,11 @@ pub struct RestoreMaterial {
     pub on_demand_rotations: u32,
     /// The properties with which the proposing Region becomes a holder again.
     pub joins: Option<KeptProperties>,
-    /// The Region's [claim](KeySet::primary_claim) to be the primary one. Without `joins` it needs [`FormatLevel::STAMPS`].
+    /// The Region's [claim](KeySet::primary_claim) to be the primary one.
     pub primary_epoch: Option<u64>,
-    /// The backup's rotation schedule, with [`KeySet::rotation_set_at`]. Needs [`FormatLevel::STAMPS`].
+    /// The backup's rotation schedule, with [`KeySet::rotation_set_at`].
     pub rotation: Option<(Option<RotationSchedule>, Timestamp)>,
-    /// The Region whose backup it is, if the proposer is a holder that confirms it. Needs [`FormatLevel::STAMPS`].
+    /// The Region whose backup it is, if the proposer is a holder that confirms it.
     pub on_behalf_of: Option<RegionName>,
 }
 
@@ -38,11 +38,6 @@ impl RestoreMaterial {
     #[must_use]
     pub fn extends(&self, set: &KeySet) -> bool {
         self.joins.is_some() || self.versions.iter().any(|version| set.material(&version.material_id).is_none())
-    }
-
-    /// Returns whether the command has a field that earlier versions ignore.
-    pub(super) const fn needs_stamps(&self) -> bool {
-        self.on_behalf_of.is_some() || self.rotation.is_some() || self.primary_epoch.is_some() && self.joins.is_none()
     }
 }
 
@@ -102,7 +97,7 @@ impl ControlState {
         let change = self.journal.get(&mark.index).map(|entry| entry.change);
         // The journal has no entry for the leader's release of replicas. It needs no clock, which may have been wrong.
         let is_shown = self.journal_covers(mark.index) && change.is_none_or(|it| it == SharedChange::ChangeMembers);
-        if is_shown && end == HoldingEnd::ReplicaRemoved && self.format_level >= FormatLevel::STABLE {
+        if is_shown && end == HoldingEnd::ReplicaRemoved && self.follows(Rule::DeparturesInJournal) {
             return self.takes_keys(region);
         }
 
@@ -116,7 +111,7 @@ impl ControlState {
     pub(crate) fn beginning(&self, key_id: &KeyId, region: &RegionName, holder: &Holder) -> Stamp {
         let is_awaited = self.histories.get(key_id).is_some_and(|history| history.awaits(region));
         // Earlier versions do not record that a key has returned.
-        let is_unknown = self.format_level < FormatLevel::COPIES && holder.kept.is_some();
+        let is_unknown = !self.follows(Rule::CausesInHistories) && holder.kept.is_some();
         if is_awaited || is_unknown { Stamp::UNKNOWN } else { Stamp::at(holder.added_at) }
     }
 
@@ -134,7 +129,7 @@ impl ControlState {
     pub(crate) fn may_return(&self, set: &KeySet, version: &MaterialVersion) -> bool {
         let waits = set.is_external() && version.activation.is_none();
         !waits
-            || self.format_level >= FormatLevel::STAMPS
+            || self.follows(Rule::WithdrawnImports)
                 && set.can_stage(version)
                 && !self.was_withdrawn(&set.key_id, &version.material_id)
     }
@@ -148,7 +143,7 @@ impl ControlState {
     /// Region holds the key, or if all holders are lost.
     #[must_use]
     pub fn confirming_holders<'a>(&self, set: &'a KeySet, region: &RegionName) -> Vec<&'a RegionName> {
-        if self.format_level < FormatLevel::STAMPS || set.is_held_by(region) {
+        if !self.follows(Rule::ConfirmedRestores) || set.is_held_by(region) {
             return Vec::new();
         }
         let is_left = |holder: &&RegionName| {

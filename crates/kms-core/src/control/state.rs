@@ -248,7 +248,7 @@ impl ControlState {
         let breaks = self.audit_breaks.values().map(|declared| ControlChange::PutAuditBreak(Arc::clone(declared)));
         let journal = self.journal.values().map(|entry| ControlChange::PutJournal(Arc::clone(entry)));
         let identities = self.identities.rows().map(ControlChange::Identity);
-        let raised = self.format_level > FormatLevel::FIRST;
+        let raised = self.format_level > FormatLevel::default();
         let format_level = raised.then_some(ControlChange::PutFormatLevel(self.format_level));
         let members = self.members.values().map(|entry| ControlChange::PutMember(Arc::clone(entry)));
         let epoch = (self.group_epoch > 0).then_some(ControlChange::PutGroupEpoch(self.group_epoch));

@@ -2,11 +2,11 @@
 
 use super::{Step, creation, forbidden_step, forbidding, next_allowed_step};
 use crate::control::{
-    ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
-    RecoveryBody, RegionEntry, ReportImport, RestoreMaterial,
+    ControlBody, ControlState, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet, RecoveryBody,
+    RegionEntry, ReportImport, RestoreMaterial,
 };
 use crate::recovery::behind::{Knowledge, change, later_in_log};
-use crate::recovery::legacy::migrated_expiries;
+use crate::recovery::legacy::{is_from_replay, migrated_expiries};
 use crate::recovery::lost_versions;
 use crate::recovery::merge::{Cells, Replica, later_replica};
 use crate::recovery::restore::{Addition, Offered};
@@ -105,15 +105,18 @@ impl Place<'_> {
     /// Returns the next task for a multi-Region key, or `None` if the states agree. Call it again after each task.
     ///
     /// A Region that may be behind only adds material to its keys. Any other task could follow from a state that the
-    /// control log has left long ago, or report old properties as new ones.
+    /// control log has left long ago, or report old properties as new ones. Below the floor it does no more either.
     #[must_use]
     pub fn next_task(&self, key_id: &KeyId) -> Option<Task> {
         let task = self.task_when_current(key_id)?;
         let is_safe = matches!(task, Task::Install(Install { complete: false, .. }) | Task::Forbidden(_));
-        Some(if is_safe || self.knowledge == Knowledge::Current { task } else { Task::Wait })
+        let may_change = self.knowledge == Knowledge::Current && !self.control.is_below_floor();
+        Some(if is_safe || may_change { task } else { Task::Wait })
     }
 
-    fn task_when_current(&self, key_id: &KeyId) -> Option<Task> {
+    /// Returns the next task, whether or not the Region may take it now.
+    #[must_use]
+    pub fn task_when_current(&self, key_id: &KeyId) -> Option<Task> {
         let (set, record) = (self.control.key_set(key_id), self.regional.key(key_id).map(AsRef::as_ref));
         let migrated = record.and_then(|record| migrated_expiries((self.region, self.control), self.regional, record));
         if let Some(body) = migrated.and_then(|cells| change(self.regional, cells)) {
@@ -137,9 +140,8 @@ impl Place<'_> {
             Step::ReportImport { present: false, .. } => self.has_sealing_key,
             _ => true,
         });
-        if self.control.format_level() >= FormatLevel::RECOVERY
-            // The removal of a tag that forbids the step must reach the control log.
-            && (rule.is_some() || matches!(step, None | Some(Step::DriveRotation(_))))
+        // The removal of a tag that forbids the step must reach the control log.
+        if (rule.is_some() || matches!(step, None | Some(Step::DriveRotation(_))))
             && let (Some(set), Some(record)) = (set, record)
             && let Some(task) = self.exchange_properties(set, record).or_else(|| self.exchange_schedule(set, record))
         {
@@ -222,7 +224,7 @@ impl Place<'_> {
         if own < set.rotation_set_at {
             return change(self.regional, Cells::of_schedule(record, &stamps, set)).map(Task::Submit);
         }
-        let may_propose = self.control.format_level() >= FormatLevel::STAMPS && self.control.takes_keys(self.region);
+        let may_propose = self.control.takes_keys(self.region);
         let addition = Addition { region: self.region, control: self.control, set, may_hold: &|_| false };
         let body = addition.command(Offered { rotation: Some((record.rotation, own)), ..Offered::default() })?;
         may_propose.then(|| Task::Propose(ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body)))))
@@ -240,7 +242,7 @@ impl Place<'_> {
             let has_returned =
                 stamps.lineage.is_some() || holder.kept.is_some() && holder.status != HolderStatus::Ready;
             let is_chosen = !has_returned && kept.properties.policy != (self.default_policy)(&set.account);
-            if is_chosen && stamps.base == Stamp::UNKNOWN && self.control.format_level() >= FormatLevel::STAMPS {
+            if is_chosen && stamps.base == Stamp::UNKNOWN {
                 stamps.own.entry(Property::Policy).or_insert(Stamp::at(holder.added_at));
             }
         }
@@ -248,7 +250,7 @@ impl Place<'_> {
         let stamps = kept.stamps.get_or_insert_default();
         if stamps.base == Stamp::UNKNOWN && follows_deletion(self.region, self.control, &set.key_id) {
             stamps.outrank_deleted_replica(holder.added_at);
-        } else if is_recovered && listed == Stamp::UNKNOWN && self.control.format_level() >= FormatLevel::COPIES {
+        } else if is_recovered && listed == Stamp::UNKNOWN {
             // The key has returned from a backup, so no history shows its earlier replicas. The log's copy counts as any source
             // without stamps that was written after the creation.
             stamps.base = Stamp::at(holder.added_at).replaced_at(holder.added_at);
@@ -262,7 +264,7 @@ impl Place<'_> {
     /// Returns whether the control log has added a replica again that was set aside. Only the store knows when it began.
     fn has_returned_from_store(&self, holder: &Holder) -> bool {
         let lacks_stamps = holder.kept.as_ref().is_some_and(|kept| kept.stamps.is_none());
-        lacks_stamps && holder.status != HolderStatus::Ready && self.control.format_level() >= FormatLevel::STAMPS
+        lacks_stamps && holder.status != HolderStatus::Ready
     }
 
     /// Returns `None` if the step has to wait.
@@ -335,8 +337,7 @@ impl Place<'_> {
         if let Some(cells) = returning.as_mut() {
             // The source that has joined and the store may have different replicas. The resource continues the later one.
             cells.close_former(key_id, stored);
-            let is_recorded = self.control.format_level() >= FormatLevel::EVIDENCE;
-            let continued = stored.continued_at(new.created_at).filter(|_| is_recorded && !may_succeed);
+            let continued = stored.continued_at(new.created_at).filter(|_| !may_succeed);
             let joined = new.stamps.lineage.filter(|_| !stored.may_succeed(new.replica()));
             new.stamps.lineage = later_replica(joined, continued);
         }
@@ -362,9 +363,7 @@ impl Place<'_> {
         if complete {
             let holder = set.holders.get(self.region)?;
             let kept = self.properties(set, holder)?;
-            // Earlier versions create resources during a replay. Any other difference is a caller's change.
-            let may_be_outdated = self.control.format_level() < FormatLevel::COPIES;
-            if may_be_outdated && holder.status == HolderStatus::Ready && !kept.properties.match_record(record) {
+            if is_from_replay(self.regional, record, holder) && !kept.properties.match_record(record) {
                 return Some(self.creation(set, holder, kept));
             }
             // A proposal of a lost store may have been committed since the resource was created.
@@ -406,8 +405,6 @@ impl Place<'_> {
             let destroyed = self.regional.removal(&Removal::Key(set.key_id));
             kept.enabled &= !replica.is_destroyed(stamps.of(&Property::State), destroyed);
         }
-        // Earlier versions refuse a store with a disabled key that waits for an import.
-        kept.enabled |= set.is_external() && self.control.format_level() < FormatLevel::COPIES;
         Some(kept)
     }
 

@@ -8,7 +8,7 @@ pub use coverage::{Coverage, Reach, Receipt};
 pub use shared::SharedBackup;
 pub use voucher::Vouchers;
 
-use crate::control::{ControlState, FormatLevel, Holder, HolderStatus, KeySet};
+use crate::control::{ControlState, Holder, HolderStatus, KeySet};
 use crate::recovery::set_aside::{Boxes, is_set_aside, key_set_of};
 use crate::regional::{AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, RegionalChange, RegionalState};
 use kms_types::{RegionName, Timestamp};
@@ -23,7 +23,7 @@ pub const GRANTS_PER_PART: usize = 100;
 pub struct KeyBackup {
     /// The key resource.
     pub record: Arc<KeyRecord>,
-    /// Its stamps; `None` in a backup from below [`FormatLevel::STAMPS`].
+    /// Its stamps; `None` in a backup from below format level 8.
     pub stamps: Option<KeyStamps>,
     /// The key set of a multi-Region key, without sealed material.
     pub set: Option<Arc<KeySet>>,
@@ -45,7 +45,6 @@ impl KeyBackup {
     /// Returns everything that a Region has of its keys, ordered by key ID. The rows are shared, not copied.
     #[must_use]
     pub fn all(region: &RegionName, regional: &RegionalState, control: &ControlState) -> Vec<Self> {
-        let is_stamped = control.format_level() >= FormatLevel::STAMPS;
         let one = |record: &Arc<KeyRecord>| {
             let key_id = &record.key_id;
             let aliases = regional.aliases_of(key_id).filter_map(|name| regional.alias(&record.account, name));
@@ -54,7 +53,7 @@ impl KeyBackup {
                 || is_set_aside(region, control, record).then(|| key_set_of(region, record, &Boxes::new()).into());
             Self {
                 record: Arc::clone(record),
-                stamps: is_stamped.then(|| regional.stamps(record).into_owned()),
+                stamps: Some(regional.stamps(record).into_owned()),
                 set: control.key_set(key_id).cloned().or_else(implied),
                 vouchers: Vouchers::new(),
                 aliases: aliases.cloned().collect(),

@@ -33,9 +33,9 @@ pub struct Baseline {
     region: RegionName,
     started: Stamp,
     dates: BTreeSet<KeyDate>,
-    /// The key sets below [`FormatLevel::STAMPS`], whose copies of properties show no age.
+    /// The key sets, if their copies of properties have no stamps and so show no age.
     unstamped: BTreeMap<KeyId, Arc<KeySet>>,
-    /// The latest stamp of the store's multi-Region keys, if the store was below [`FormatLevel::STAMPS`]. Catching up can
+    /// The latest stamp of the store's multi-Region keys, if its control state had none. Catching up can
     /// raise its level, so the caller must keep the value of the first start until the corrections are done.
     pub copied_until: Option<Stamp>,
 }
@@ -51,7 +51,7 @@ impl Baseline {
         started: Timestamp,
         interrupted: bool,
     ) -> Self {
-        let keys = regional.multi_region_keys().filter(|_| control.format_level() < FormatLevel::STAMPS);
+        let keys = regional.multi_region_keys().filter(|_| legacy::lacks_stamps(control));
         let mut unstamped: BTreeMap<_, _> =
             keys.filter_map(|key_id| Some((*key_id, Arc::clone(control.key_set(key_id)?)))).collect();
         let stamps = unstamped.keys().filter_map(|key_id| Some(regional.stamps(regional.key(key_id)?)));
@@ -68,7 +68,7 @@ impl Baseline {
     pub fn corrections(&self, regional: &RegionalState, control: &ControlState, is_copy: bool) -> Vec<RegionalBody> {
         let mut later: Vec<RegionalBody> = self.destroyed(regional, control).collect();
         let (is_copy, mut gone, mut bases) = (is_copy || !later.is_empty(), Vec::new(), Vec::new());
-        let until = if control.format_level() < FormatLevel::STAMPS { Some(Stamp::NEVER) } else { self.copied_until };
+        let until = if legacy::lacks_stamps(control) { Some(Stamp::NEVER) } else { self.copied_until };
         for record in regional.multi_region_keys().filter_map(|key_id| regional.key(key_id)) {
             let (key_id, set) = (record.key_id, control.key_set(&record.key_id));
             if next_step(&self.region, set.map(AsRef::as_ref), Some(record)) == Some(Step::Destroy) {
@@ -135,12 +135,8 @@ impl Baseline {
 }
 
 /// Returns the commands that give a store the destructions and departures that only the control log has. Its backups then
-/// have them if the cluster is lost. A higher format level can add some.
-#[must_use]
-pub fn lacking_tombstones(region: &RegionName, regional: &RegionalState, control: &ControlState) -> Vec<RegionalBody> {
-    if control.format_level() < FormatLevel::STAMPS {
-        return Vec::new();
-    }
+/// have them if the cluster is lost.
+fn lacking_tombstones(region: &RegionName, regional: &RegionalState, control: &ControlState) -> Vec<RegionalBody> {
     let destroyed = control.destroyed_in(region).into_iter().map(|(key_id, at)| (Removal::Key(key_id), at));
     let recorded = destroyed.chain(ended_in(region, control));
     let dropped = regional.removal(&Removal::Tombstones);

@@ -30,5 +30,5 @@ pub(crate) use generation::LostImports;
 pub(super) use kinship::{Kinship, obstacle_to_succession};
 pub use stamping::Stamping;
 pub use store_history::StoreHistory;
-pub(crate) use unstamped::{OlderCopy, migrated_expiries};
-pub use unstamped::{presumed_expiries, stamp_store, stamps};
+pub(crate) use unstamped::{OlderCopy, is_from_replay, migrated_expiries};
+pub use unstamped::{lacks_stamps, presumed_expiries, stamp_store, stamps};

@@ -3,7 +3,7 @@
 //! A store is a source like any other. Without its versions in the key set, the other Regions could not decrypt with them,
 //! and the Region would lose them with its disk.
 
-use crate::control::{Activation, ControlState, FormatLevel, KeySet, MaterialVersion, RestoreMaterial};
+use crate::control::{Activation, ControlState, KeySet, MaterialVersion, RestoreMaterial};
 use crate::recovery::restore::{Addition, Offered};
 use crate::regional::{KeyRecord, LocalMaterial};
 use kms_types::{KeyMaterialId, RegionName, RotationType, Timestamp};
@@ -79,7 +79,7 @@ pub(crate) fn return_command(
     let mut body = addition.command(Offered { versions, ..Offered::default() })?;
     let added = body.versions.iter().filter(|version| set.material(&version.material_id).is_none()).count();
     let fits = set.has_room_for(set.materials.len().saturating_add(added), control.format_level());
-    let may_propose = fits && control.format_level() >= FormatLevel::STAMPS && control.takes_keys(region);
+    let may_propose = fits && control.takes_keys(region);
     // A replica that is set aside needs a holder that confirms its versions.
     let is_proven = set.is_held_by(region) || !body.extends(set) || addition.add_proof(&mut body, record);
     (may_propose && is_proven).then_some(body)

@@ -31,7 +31,7 @@ pub use shared::{SharedFate, SharedItem, SharedPlan};
 pub use source::{Batch, FolderMerge, Replay, Source, keep_latest};
 pub use step::{Action, Step};
 
-use crate::control::{ControlBody, ControlState, FormatLevel, RecoveryBody};
+use crate::control::{ControlBody, ControlState, RecoveryBody};
 use crate::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, KeyMaterialId, NameEpoch, RegionName, Timestamp};
@@ -253,15 +253,14 @@ impl Restorer {
             let reported_at = *self.destroyed.get(&key_id).filter(|at| **at < state)?;
             let body = ControlBody::Recovery(RecoveryBody::WithdrawDestruction { key_id, reported_at });
             let is_left = present.control.has_destruction(&self.region, key_id, reported_at);
-            let may_propose = self.terms.is_certain && present.control.format_level() >= FormatLevel::COPIES;
-            (is_left && may_propose).then(|| Step(Draft::Ready(Box::new(Action::Propose(body)))))
+            (is_left && self.terms.is_certain).then(|| Step(Draft::Ready(Box::new(Action::Propose(body)))))
         })
     }
 
     /// Returns whether a key that the Region lacks was destroyed after its last state in the source.
     fn is_destroyed(&self, (record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> bool {
         let (key_id, destroyed) = (&record.key_id, self.destruction(&record.key_id, present));
-        let is_outweighed = destroyed.is_some() && self.yields_to_any_destruction(record, present.control);
+        let is_outweighed = destroyed.is_some() && self.yields_to_any_destruction(record);
         let is_unreported = present.regional.is_unreported(key_id) && destroyed.is_none();
         is_outweighed
             || stamps.is_destroyed(record, destroyed)

@@ -4,8 +4,8 @@
 //! and the Region may have the last copy. So the key resource is unusable, and stays in the store for [`DAYS`] days.
 
 use crate::control::{
-    Activation, ControlBody, ControlState, FormatLevel, Holder, HoldingEnd, InitialProperties, KeptProperties, KeyEnd,
-    KeySet, Mark, MaterialVersion, MemberStanding, RecoveryBody, RestoreKeySet, SealedBox, SharedChange,
+    Activation, ControlBody, ControlState, Holder, HoldingEnd, InitialProperties, KeptProperties, KeyEnd, KeySet, Mark,
+    MaterialVersion, MemberStanding, RecoveryBody, RestoreKeySet, SealedBox, SharedChange,
 };
 use crate::disable::DisableOrder;
 use crate::recovery::lost_versions::versions_of;
@@ -89,7 +89,7 @@ pub(crate) fn ended_in(region: &RegionName, control: &ControlState) -> impl Iter
 
         if is_deletion(region, control, (mark, end)) {
             Some((Removal::Key(history.key_id), mark.at))
-        } else if end == HoldingEnd::ReplicaRemoved && control.format_level() >= FormatLevel::STABLE {
+        } else if end == HoldingEnd::ReplicaRemoved {
             Some((Removal::Departure(history.key_id), mark.at))
         } else {
             None
@@ -156,11 +156,8 @@ pub fn return_command(
     record: &KeyRecord,
     boxes: &Boxes,
 ) -> Result<ControlBody, Obstacle> {
-    if control.format_level() < FormatLevel::STAMPS {
-        return Err(Obstacle::Upgrade);
-    }
     // A store does not know which Region was the primary one.
-    let primary_claim = (control.format_level() >= FormatLevel::EVIDENCE).then_some(0);
+    let primary_claim = Some(0);
     let (key_id, set) = (record.key_id, KeySet { primary_claim, ..key_set_of(region, record, boxes) });
     match control.key_set(&key_id) {
         None if control.key_end(&key_id) == Some(KeyEnd::Deleted) => Err(Obstacle::Deleted),

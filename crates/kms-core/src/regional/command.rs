@@ -292,7 +292,7 @@ pub struct CreateReplica {
     /// Tags.
     pub tags: BTreeMap<String, String>,
     /// Whether a key with imported material is disabled once it has that material, as it was before the Region lost its
-    /// disk. Needs [`crate::control::FormatLevel::COPIES`].
+    /// disk.
     pub disabled: bool,
     /// The stamps of these properties.
     pub stamps: KeyStamps,

@@ -109,7 +109,6 @@ pub struct KeyStamps {
     /// The last order that was applied to the key state. A merge takes it together with that state.
     pub disable_order: DisableOrder,
     /// The replica that this resource continues, if it has returned from a source and so has a later creation time.
-    /// Needs [`crate::control::FormatLevel::EVIDENCE`].
     pub lineage: Option<Lineage>,
 }
 

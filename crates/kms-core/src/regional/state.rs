@@ -191,6 +191,11 @@ impl RegionalState {
         self.stamps.get(&record.key_id).map_or(Cow::Owned(KeyStamps::since(since)), |own| Cow::Borrowed(own))
     }
 
+    /// Returns the stamp of what a version without stamps has written, if one has written this store.
+    pub(crate) const fn unstamped_until(&self) -> Option<Stamp> {
+        self.unstamped_until
+    }
+
     /// Returns whether the stamps of a key have a row.
     pub(super) fn has_own_stamps(&self, key_id: &KeyId) -> bool {
         self.stamps.contains_key(key_id)

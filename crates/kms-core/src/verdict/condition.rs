@@ -1,6 +1,6 @@
 //! The facts about a Region from which its findings follow. The default is a healthy Region.
 
-use crate::control::FileKind;
+use crate::control::{FileKind, FormatLevel};
 use kms_types::KeyId;
 use std::collections::BTreeSet;
 
@@ -19,6 +19,8 @@ pub struct Condition {
     pub of_other_founding: Vec<String>,
     /// The Regions in whose name a second node calls it.
     pub cloned_regions: Vec<String>,
+    /// The format level of its data, if that is below the floor although it has caught up.
+    pub migrates_from: Option<FormatLevel>,
     /// Why it takes no part in elections.
     pub distrust: Option<Distrust>,
     /// Why it can make no shared change.

@@ -11,7 +11,7 @@ use crate::control::identity::{
     AccessKeyEntry, CreatePrincipal, FormerPrincipal, IdentityBody, IdentityChange, ManagedPolicies, NameId, Position,
     PrincipalChange, PrincipalEntry, RecipientBox, RecipientBoxes,
 };
-use crate::control::{ControlChange, ControlState, FormatLevel, Mark, Refusal, RegionRole};
+use crate::control::{ControlChange, ControlState, FormatLevel, Mark, Refusal, RegionRole, Rule};
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RegionName, Timestamp, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl ControlState {
     pub(super) fn change_identity(&self, region: &RegionName, mark: Mark, body: &IdentityBody) -> Step {
         // The founder may be a witness, and may not have registered yet. A late member returns its withdrawals also to a
         // control log that has lost its registration; `check_witness` has refused a witness.
-        let is_member = self.format_level >= FormatLevel::STAMPS && !self.members.is_empty() && self.takes_keys(region);
+        let is_member = self.follows(Rule::LateRevocations) && !self.members.is_empty() && self.takes_keys(region);
         if !(is_member && is_withdrawal(body) || matches!(body, IdentityBody::Begin(_))) {
             self.check_holds_keys(region)?;
         }
@@ -61,7 +61,7 @@ impl ControlState {
             IdentityBody::Edit { seen, edit } => self.edit_directory(index, *seen, edit),
             IdentityBody::Begin(level) => return self.begin_directory(*level),
         }?;
-        if self.format_level >= FormatLevel::STAMPS && !matches!(body, IdentityBody::Restore(_)) {
+        if self.follows(Rule::Stamps) && !matches!(body, IdentityBody::Restore(_)) {
             changes.extend(self.identities.switches_after(&changes, at));
         }
         let changes = changes.into_iter().map(ControlChange::Identity).collect();
@@ -69,17 +69,16 @@ impl ControlState {
     }
 
     fn begin_directory(&self, level: FormatLevel) -> Step {
-        if level < FormatLevel::COPIES {
+        if !level.can_begin_a_cluster() {
             return Err(Refusal::Malformed);
         }
         let changes = [ControlChange::PutFormatLevel(level), ControlChange::Identity(IdentityChange::PutIamApi(true))];
-        Ok((if self.format_level == FormatLevel::FIRST { changes.into() } else { Vec::new() }, Vec::new()))
+        Ok((if self.format_level == FormatLevel::default() { changes.into() } else { Vec::new() }, Vec::new()))
     }
 
-    /// Refuses a new name that differs from another one only in letter case. Earlier versions accept it, and all members
-    /// must reach the same state.
+    /// Refuses a new name that differs from another one only in letter case.
     fn check_new_name(&self, id: &NameId) -> Result<(), Refusal> {
-        let is_taken = self.format_level >= FormatLevel::COPIES && self.identities.has_name_like(id);
+        let is_taken = self.follows(Rule::DistinctNames) && self.identities.has_name_like(id);
         if is_taken { Err(Refusal::PrincipalExists) } else { Ok(()) }
     }
 
@@ -128,11 +127,11 @@ impl ControlState {
         Ok(keys.chain([IdentityChange::DeletePrincipal(id.clone())]).chain(former).collect())
     }
 
-    /// Returns the row for a deleted principal, if every member can read such rows.
+    /// Returns the row for a deleted principal.
     fn former(&self, index: u64, id: NameId, path: &IamPath, unique_id: &str) -> Option<IdentityChange> {
         let deleted = self.identities.revision().unwrap_or_default().name_epoch(index);
         let line = FormerPrincipal { deleted, id, path: path.clone(), unique_id: unique_id.to_owned() };
-        (self.format_level >= FormatLevel::IDENTITIES).then(|| IdentityChange::PutFormer(Arc::new(line)))
+        (self.follows(Rule::FormerPrincipals)).then(|| IdentityChange::PutFormer(Arc::new(line)))
     }
 
     fn create_access_key(
@@ -186,9 +185,8 @@ impl ControlState {
 
     /// Refuses boxes that are not for exactly the Regions that serve requests, sealed to their present sealing keys.
     fn check_recipients(&self, boxes: &RecipientBoxes) -> Result<(), Refusal> {
-        // Earlier versions count Regions that have left, and all members must reach the same state.
         let counted =
-            self.regions.values().filter(|entry| entry.left_at.is_none() || self.format_level < FormatLevel::COPIES);
+            self.regions.values().filter(|entry| entry.left_at.is_none() || !self.follows(Rule::PresentRecipients));
         let serving = counted.filter(|entry| entry.role == RegionRole::Full).map(|entry| &entry.region);
         let current = boxes.iter().all(|(region, sealed)| self.is_recipient(region, sealed));
         if serving.eq(boxes.keys()) && current { Ok(()) } else { Err(Refusal::BoxesMismatch) }

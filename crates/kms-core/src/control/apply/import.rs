@@ -3,7 +3,7 @@
 
 use super::{Step, put};
 use crate::control::{
-    Activation, ControlState, FormatLevel, KeySet, MaterialVersion, OfferImportedMaterial, Refusal, ReportImport,
+    Activation, ControlState, KeySet, MaterialVersion, OfferImportedMaterial, Refusal, ReportImport, Rule,
 };
 use kms_types::{KeyId, KeyMaterialId, KeySpec, RegionName, RotationType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +31,7 @@ impl ControlState {
 
         // A restore orders versions by their times. A proposal can overtake another one, and a clock can be behind.
         let after_last = set.materials.last().map(|last| last.created_at.plus(Duration::from_millis(1)));
-        let earliest = after_last.filter(|_| self.format_level >= FormatLevel::STABLE).unwrap_or_default();
+        let earliest = after_last.filter(|_| self.follows(Rule::OrderedImports)).unwrap_or_default();
         set.materials.push(MaterialVersion {
             material_id: body.material_id,
             created_at: at.max(earliest),

@@ -3,8 +3,8 @@
 use super::Step;
 use crate::control::{
     ADDRESS_BYTES_MAX, ControlChange, ControlEffect, ControlState, DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey,
-    FormatLevel, HolderStatus, KeySet, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember,
-    RELEASED_MAX, Refusal, RegionEntry,
+    HolderStatus, KeySet, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember, RELEASED_MAX, Refusal,
+    RegionEntry, Rule,
 };
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,7 +131,7 @@ impl ControlState {
 
     /// Makes a replica Region the primary one, preferably one that is present and has reported its replica.
     fn hand_over(&self, set: &KeySet) -> Option<ControlChange> {
-        if self.format_level < FormatLevel::COPIES {
+        if !self.follows(Rule::HandOver) {
             return None;
         }
         let stays = |region| self.member_of(region).is_some_and(|entry| !self.is_being_removed(entry));

@@ -4,9 +4,9 @@ use super::{Step, put, signing_keys};
 use crate::control::fingerprints::FINGERPRINT_BYTES_MAX;
 use crate::control::positions::POSITIONS_MAX;
 use crate::control::{
-    ClusterRestore, ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, LossRecord,
-    RecoveryBody, Refusal, RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, SECRETS_MAX,
-    SecretsInUse, UnconfirmedKeys,
+    ClusterRestore, ControlChange, ControlState, DestroyedKey, FileKind, KeptProperties, LossRecord, RecoveryBody,
+    Refusal, RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, Rule, SECRETS_MAX, SecretsInUse,
+    UnconfirmedKeys,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,7 +60,7 @@ impl ControlState {
         let mut entry = old.clone();
         let is_new = !signing.is_empty() && *signing != old.signing_public_key;
         // An entry without a signing key is from a version that did not sign.
-        let waits = is_new && !old.signing_public_key.is_empty() && self.format_level >= FormatLevel::SIGNING_KEYS;
+        let waits = is_new && !old.signing_public_key.is_empty() && self.follows(Rule::ConfirmedSigningKeys);
         if is_new && !waits {
             (entry.signing_public_key, entry.former_signing_keys) = signing_keys(Some(old), signing);
             // The signing key exists only in the store, so a new one means a new store.
@@ -106,7 +106,7 @@ impl ControlState {
         let goes_back = report
             .iter()
             .any(|(kind, file)| kind.grants_access() && old.recovery.fingerprints.has_withdrawn(*kind, file));
-        if goes_back && self.format_level >= FormatLevel::STABLE {
+        if goes_back && self.follows(Rule::AcceptedFiles) {
             entry.recovery.secrets.note_acceptance(at);
         }
         put_line(old, entry)
@@ -163,7 +163,7 @@ impl ControlState {
         let confirmed = entry.recovery.unconfirmed.take().filter(|keys| keys.are(sealing, signing));
         let confirmed = confirmed.ok_or(Refusal::SealingKeyMismatch)?;
         let replaced = std::mem::take(&mut entry.recovery.wrapped_keys);
-        if self.format_level >= FormatLevel::COPIES && old.sealing_public_key != sealing && !replaced.is_empty() {
+        if self.follows(Rule::FormerSealingKeys) && old.sealing_public_key != sealing && !replaced.is_empty() {
             let former = &mut entry.recovery.former_wrapped_keys;
             former.push(replaced);
             former.drain(..former.len().saturating_sub(FORMER_KEYS_MAX));
@@ -236,7 +236,7 @@ impl ControlState {
         let holder = set.holders.get_mut(region).filter(|h| h.added_at == added_at).ok_or(Refusal::NoReplica)?;
         // Version 0.1 proposes the properties of an older copy before it stops at the format level.
         let drops_stamps = kept.stamps.is_none() && holder.kept.as_ref().is_some_and(|it| it.stamps.is_some());
-        if drops_stamps && self.format_level >= FormatLevel::EVIDENCE {
+        if drops_stamps && self.follows(Rule::LastingStamps) {
             return Ok(Default::default());
         }
         holder.kept = Some(kept.clone());
@@ -245,7 +245,7 @@ impl ControlState {
 
     /// Returns the entry of a Region that has keys in it. A witness has a signing key, which was not kept at first.
     fn line(&self, region: &RegionName) -> Result<&RegionEntry, Refusal> {
-        if self.format_level < FormatLevel::SIGNING_KEYS {
+        if !self.follows(Rule::KeysOfWitnesses) {
             return self.full_line(region);
         }
         self.region(region).map(AsRef::as_ref).ok_or(Refusal::RegionUnknown)

@@ -3,9 +3,9 @@
 use super::Step;
 use crate::control::history::Cause;
 use crate::control::{
-    ACCEPTED_MAX, ControlBody, ControlChange, ControlEffect, ControlState, FormatLevel, HolderStatus, KeyHistory,
-    KeySet, Mark, Placement, PutResidencyRules, RecoveryBody, Refusal, ResidencyException, ResidencyRule,
-    ResidencyRules, Subject,
+    ACCEPTED_MAX, ControlBody, ControlChange, ControlEffect, ControlState, HolderStatus, KeyHistory, KeySet, Mark,
+    Placement, PutResidencyRules, RecoveryBody, Refusal, ResidencyException, ResidencyRule, ResidencyRules, Rule,
+    Subject,
 };
 use kms_types::{AccountId, KeyId, RegionName, Timestamp};
 use std::collections::BTreeMap;
@@ -17,9 +17,7 @@ impl ControlState {
         if body.expected_version != current {
             return Err(Refusal::ResidencyVersion { current });
         }
-        // Members of earlier versions refuse what is above the level.
-        let is_readable = body.level() <= self.format_level;
-        if !is_readable || ResidencyRules::check(&body.rules).is_err() || body.accepted.len() > ACCEPTED_MAX {
+        if !self.could_read(body) || ResidencyRules::check(&body.rules).is_err() || body.accepted.len() > ACCEPTED_MAX {
             return Err(Refusal::Malformed);
         }
         let rules = ResidencyRules {
@@ -55,7 +53,7 @@ impl ControlState {
         body: &ControlBody,
         (mut changes, effects): (Vec<ControlChange>, Vec<ControlEffect>),
     ) -> Step {
-        let Some(rules) = self.residency.as_ref().filter(|_| self.format_level >= FormatLevel::EVIDENCE) else {
+        let Some(rules) = self.residency.as_ref().filter(|_| self.follows(Rule::ResidencyOfResults)) else {
             return Ok((changes, effects));
         };
         let mut changed = BTreeMap::new();
@@ -121,9 +119,8 @@ impl ControlState {
         if self.binds_whole_keys() { self.check_residency(&set.account, &set.key_id, &[], region) } else { Ok(()) }
     }
 
-    /// Earlier versions check only new holders, by the tags in the command, and all members must reach the same state.
     pub(super) fn binds_whole_keys(&self) -> bool {
-        self.format_level >= FormatLevel::STAMPS
+        self.follows(Rule::ResidencyOfWholeKeys)
     }
 
     /// Returns the updated histories of the keys that the changes affect.
@@ -133,9 +130,8 @@ impl ControlState {
         mark: Mark,
         body: &ControlBody,
     ) -> Vec<ControlChange> {
-        // Earlier versions know only ordinary changes, and all members must reach the same state.
         let cause = match body {
-            _ if self.format_level < FormatLevel::COPIES => Cause::Ordinary,
+            _ if !self.follows(Rule::CausesInHistories) => Cause::Ordinary,
             ControlBody::Membership(_) => Cause::Removal,
             ControlBody::RestoreKeySet(_) => Cause::Restore,
             _ => Cause::Ordinary,
@@ -166,7 +162,7 @@ impl ControlState {
             let history = KeyHistory::after(before, old, new, mark, cause)?;
             let history = match (body, old, new) {
                 (ControlBody::RestoreKeySet(named), _, Some(new)) => history.with_lacking(&named.0, new, mark),
-                _ if self.format_level < FormatLevel::STAMPS => history,
+                _ if !self.follows(Rule::WithdrawnImports) => history,
                 (ControlBody::WithdrawImportedMaterial { material_id, .. }, _, Some(new)) => {
                     history.with_withdrawal(&new.primary, *material_id, mark)
                 }

@@ -2,8 +2,8 @@
 
 use super::{Step, check_schedule, put};
 use crate::control::{
-    Activation, ControlState, FormatLevel, Holder, HolderStatus, KeptProperties, KeyEnd, KeySet, MaterialVersion,
-    Refusal, RestoreKeySet, RestoreMaterial, SealedBox,
+    Activation, ControlState, Holder, HolderStatus, KeptProperties, KeyEnd, KeySet, MaterialVersion, Refusal,
+    RestoreKeySet, RestoreMaterial, Rule, SealedBox,
 };
 use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -17,24 +17,24 @@ impl ControlState {
             return Err(Refusal::KeyExists);
         }
         let end = self.key_end(&set.key_id);
-        if end == Some(KeyEnd::Deleted) || (end.is_some() && self.format_level < FormatLevel::COPIES) {
+        if end == Some(KeyEnd::Deleted) || (end.is_some() && !self.follows(Rule::ReturnOfGivenUpKeys)) {
             return Err(Refusal::KeyWasDestroyed);
         }
         let Some(holder) = set.holders.get_mut(region) else { return Err(Refusal::Malformed) };
         let HolderStatus::Creating(initial) = &holder.status else { return Err(Refusal::Malformed) };
         // No rule keeps a key's only copy from returning.
-        if self.format_level < FormatLevel::EVIDENCE {
+        if !self.follows(Rule::ResidencyOfResults) {
             self.check_residency(&set.account, &set.key_id, &[&initial.tags], region)?;
         }
         // A Region that still has its key resource names the time of that, so that the resource stays as it is.
-        if self.format_level < FormatLevel::STAMPS || holder.added_at.millis() == 0 {
+        if !self.follows(Rule::ReturnAsItWas) || holder.added_at.millis() == 0 {
             holder.added_at = at;
         }
         let alone = set.holders.len() == 1 && set.primary == *region;
         if !alone || !set.key_id.is_multi_region() {
             return Err(Refusal::Malformed);
         }
-        if self.format_level >= FormatLevel::STAMPS {
+        if self.follows(Rule::ReturnAsItWas) {
             // An empty box names a version that the backup lacks. Only the history keeps it.
             set.materials.retain(|version| version.boxes.values().all(|sealed| !sealed.bytes.is_empty()));
         } else {
@@ -82,7 +82,7 @@ impl ControlState {
                 merge(&mut set, &version, may_add)?;
             }
         }
-        if (set.materials.len() > count || set.staged().is_none()) && self.format_level >= FormatLevel::EVIDENCE {
+        if (set.materials.len() > count || set.staged().is_none()) && self.follows(Rule::OvertakenRotations) {
             set.settle_overtaken(staged);
         }
         if may_add {

@@ -2,19 +2,18 @@
 
 use crate::control::identity::IdentityBody;
 use crate::control::{
-    ControlBody, ControlState, FormatLevel, MemberEntry, MemberStanding, MembershipBody, RecoveryBody, Refusal,
-    RegionRole,
+    ControlBody, ControlState, MemberEntry, MemberStanding, MembershipBody, RecoveryBody, Refusal, RegionRole, Rule,
 };
 use kms_types::RegionName;
 
 impl ControlState {
-    /// Refuses a witness's command unless a witness needs it. Earlier versions accept them all.
+    /// Refuses a witness's command unless a witness needs it.
     pub(super) fn check_witness(&self, region: &RegionName, body: &ControlBody) -> Result<(), Refusal> {
         let is_witness = match self.member_of(region) {
             Some(entry) => entry.node.witness,
             None => self.region(region).is_some_and(|entry| entry.role == RegionRole::Witness),
         };
-        let is_refused = is_witness && self.format_level >= FormatLevel::STAMPS && !self.witness_needs(body);
+        let is_refused = is_witness && self.follows(Rule::LimitsOnWitnesses) && !self.witness_needs(body);
         if is_refused { Err(Refusal::Witness) } else { Ok(()) }
     }
 

@@ -2,7 +2,7 @@
 //! The time of a file cannot: a Region that was down writes an old directory into a new file.
 
 use super::{IdentityBody, IdentityChange};
-use crate::control::{ControlBody, ControlChange, ControlState, FormatLevel};
+use crate::control::{ControlBody, ControlChange, ControlState, Rule};
 use crate::recovery::backup::SharedBackup;
 use kms_types::{NameEpoch, Timestamp};
 use std::time::Duration;
@@ -69,13 +69,13 @@ impl ControlState {
                 other => is_changed |= SharedBackup::has_row(other),
             }
         }
-        if !is_changed || level < FormatLevel::STAMPS {
+        if !is_changed || !level.has(Rule::Stamps) {
             return Vec::new();
         }
 
         revision.at = at.max(revision.at.plus(Duration::from_millis(1)));
         let mut rows = vec![ControlChange::Identity(IdentityChange::PutRevision(revision))];
-        if level >= FormatLevel::STABLE
+        if level.has(Rule::Pauses)
             && let Some(pause) = self.identities().pause_before(revision)
         {
             rows.push(ControlChange::Identity(IdentityChange::PutPause(pause)));

@@ -179,13 +179,13 @@ impl IdentityState {
         self.restored_as_of
     }
 
-    /// Returns the place of this state in the control log; `None` below [`crate::control::FormatLevel::STAMPS`].
+    /// Returns the place of this state in the control log; `None` below format level 8.
     #[must_use]
     pub const fn revision(&self) -> Option<Revision> {
         self.revision
     }
 
-    /// Returns what a request has last done to something; `None` if none has since [`crate::control::FormatLevel::STAMPS`].
+    /// Returns what a request has last done to something; `None` if none has since format level 8.
     #[must_use]
     pub fn switch(&self, of: &Switched) -> Option<&Switch> {
         self.switches.get(of)

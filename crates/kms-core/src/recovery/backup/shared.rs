@@ -1,7 +1,7 @@
 //! What a backup has of the state that all Regions share, apart from key sets.
 
 use crate::control::identity::{IdentityChange, IdentityState, Meant, NameId, Position, Switch};
-use crate::control::{ControlChange, ControlState, FormatLevel, Operators, ResidencyRules};
+use crate::control::{ControlChange, ControlState, Operators, ResidencyRules};
 use crate::regional::GrantRecord;
 use kms_types::NameEpoch;
 use std::collections::BTreeSet;
@@ -30,14 +30,7 @@ impl SharedBackup {
         let rules = control.residency().cloned().map(ControlChange::PutResidencyRules);
         let operators = Some(control.operators()).filter(|list| **list != Operators::default());
         let rows = directory.chain(rules).chain(operators.map(ControlChange::PutOperators));
-        rows.filter(|row| Self::level_of(row) <= control.format_level()).collect()
-    }
-
-    /// Returns the format level from which backups have a row. Earlier versions must be able to read the backups until an
-    /// upgrade is finished.
-    #[must_use]
-    pub const fn level_of(row: &ControlChange) -> FormatLevel {
-        if matches!(row, ControlChange::PutOperators(_)) { FormatLevel::STAMPS } else { FormatLevel::COPIES }
+        rows.collect()
     }
 
     /// Returns whether backups have rows of this kind.

@@ -1,7 +1,7 @@
 //! What is lost when Regions or their disks are given up, and whether an operator has agreed to that.
 
 use super::{Availability, Copies, Report, activated};
-use crate::control::{ControlState, FormatLevel, HolderStatus, KeyEnd, KeySet, MembershipBody, RELEASED_MAX, Refusal};
+use crate::control::{ControlState, HolderStatus, KeyEnd, KeySet, MembershipBody, RELEASED_MAX, Refusal};
 use kms_types::{KeyId, KeyMaterialId, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -142,9 +142,6 @@ impl<'a> Copies<'a> {
     /// a key to the departing Region, and then leave.
     #[must_use]
     pub fn relied_on(&self, departing: &RegionName) -> BTreeSet<u64> {
-        if self.control.format_level() < FormatLevel::COPIES {
-            return BTreeSet::new();
-        }
         self.control.staying_nodes().filter(|(_, region)| *region != departing).map(|(node_id, _)| node_id).collect()
     }
 
@@ -158,9 +155,8 @@ impl<'a> Copies<'a> {
         if !self.control.staying_nodes().any(|(_, other)| other != region) {
             return Err(Refusal::LastMember);
         }
-        let hands_over = self.control.format_level() >= FormatLevel::COPIES;
         let primaries = || plan.keys.iter().filter(|key| key.primary_departs);
-        if primaries().any(|key| !key.successors.is_empty() || !(hands_over || key.holders.is_empty())) {
+        if primaries().any(|key| !key.successors.is_empty()) {
             return Err(Refusal::KeysRemain);
         }
         let keys: Vec<KeyId> = primaries().map(|key| key.key_id).collect();

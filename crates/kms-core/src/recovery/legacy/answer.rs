@@ -3,7 +3,6 @@
 //! The merge takes the replica that seems to have begun later for the new one. Without a recorded beginning that can be wrong: a
 //! deleted replica looks new after its restore. The restore then offers the merge a source that has the opposite effect.
 
-use crate::control::FormatLevel;
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::merge::Replica;
 use crate::recovery::restore::{Consent, KeyReport, Obstacle, Offer, Present, Restorer};
@@ -107,7 +106,6 @@ impl Restorer {
             Some(Answer::NewReplica(at)) if at == own.seen_at() => Ok(deleted),
             Some(Answer::NewReplica(_)) => match new.filter(|key| effect(key) != KeyReport::new(key_id)) {
                 None => Ok(None),
-                Some(_) if present.control.format_level() < FormatLevel::EVIDENCE => Err(Obstacle::Upgrade),
                 // It joins with a new creation time, which must follow its beginning.
                 Some(key) if is_set_aside(&self.region, present.control, stored) => Ok(Some(key)),
                 // A backup of the stored resource without stamps counts as set when it was written, which can be just now.

@@ -4,7 +4,6 @@
 //! later policy, which may be stricter. So the restore asks the operator whenever the answer changes the key.
 
 use super::Answer;
-use crate::control::FormatLevel;
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::merge::{Cells, Replica};
 use crate::recovery::restore::{Consent, Obstacle, Present, Restorer};
@@ -106,10 +105,6 @@ pub(in crate::recovery) fn obstacle_to_succession(
 ) -> Option<Obstacle> {
     let mut others = cells.keys.values().filter(|_| kinship == Some(Kinship::ReplicatedAgain));
     others.find_map(|key| present.regional.succeeded_by(key))?;
-    if present.control.format_level() < FormatLevel::EVIDENCE {
-        // Without a lineage, the control log's copy of the stored replica's policy would win again.
-        return Some(Obstacle::Upgrade);
-    }
     // Grants that were only added would be revoked later, as those of the stored replica.
     (consent == Consent::NotAsked).then_some(Obstacle::Changed)
 }

@@ -1,7 +1,7 @@
 //! How far a restore trusts a source without stamps and tombstones.
 
 use super::unstamped;
-use crate::control::{ControlState, FormatLevel};
+use crate::control::ControlState;
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::restore::Restorer;
 use crate::regional::{KeyRecord, KeyStamps};
@@ -47,15 +47,14 @@ impl Restorer {
     }
 
     /// Returns whether a destruction on record outweighs a key, whatever the time of the source.
-    pub(in crate::recovery) fn yields_to_any_destruction(&self, record: &KeyRecord, control: &ControlState) -> bool {
+    pub(in crate::recovery) fn yields_to_any_destruction(&self, record: &KeyRecord) -> bool {
         if record.is_multi_region() || self.terms.brought_back.contains(&record.key_id) {
             return false;
         }
         match self.terms.stamping {
             Stamping::Recorded | Stamping::Folder => false,
-            // A later file may be from an older copy. Below this level the record also outlasts a key's return.
-            Stamping::Missed => control.format_level() >= FormatLevel::COPIES,
-            Stamping::Own => true,
+            // A later file may be from an older copy.
+            Stamping::Missed | Stamping::Own => true,
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Gives stamps to what has none: the stores of 0.1 and 0.2, and backups, folders and kept properties from below
-//! [`crate::control::FormatLevel::STAMPS`].
+//! [`FormatLevel::STAMPS`].
 //!
 //! A source gets the time at which it was last written, never the time of the upgrade: an old copy may be upgraded last.
 //! It had no tombstones, so whatever it lacks from before that time counts as removed ([`KeyStamps::listed`]).
 
-use crate::control::{ControlState, Holder, HoldingEnd, Positions};
+use crate::control::{ControlState, FormatLevel, Holder, HolderStatus, HoldingEnd, Positions};
 use crate::recovery::merge::{Cells, KeyCells};
 use crate::regional::{
     Expiry, KeyDate, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, RegionalChange, RegionalState, Stamp,
@@ -46,6 +46,22 @@ pub fn stamp_store(
 /// before it.
 pub(super) fn is_recovered(record: &KeyRecord, since: Timestamp) -> bool {
     record.is_multi_region() && record.created_at < since
+}
+
+/// Returns whether 0.1 may have created an unfinished key resource while it replayed the control log. Its properties may then
+/// be from an earlier entry. Nothing has changed it since the store got its stamps, and the log's copy has none.
+pub(crate) fn is_from_replay(regional: &RegionalState, record: &KeyRecord, holder: &Holder) -> bool {
+    let stamps = regional.stamps(record);
+    let is_untouched = stamps.own.is_empty() && Some(stamps.base) == regional.unstamped_until();
+    let has_unstamped_copy = holder.kept.as_ref().is_some_and(|kept| kept.stamps.is_none());
+    is_untouched && holder.status == HolderStatus::Ready && has_unstamped_copy
+}
+
+/// Returns whether the control log keeps properties without stamps. No file of the backup folder has any then, so the Region
+/// cannot restore itself.
+#[must_use]
+pub fn lacks_stamps(control: &ControlState) -> bool {
+    control.format_level() < FormatLevel::STAMPS
 }
 
 /// Returns the imports of a multi-Region key that a Region has reported as missing, each with that time, unless the last
@@ -140,7 +156,7 @@ pub(super) fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
         .collect()
 }
 
-/// An older copy from below [`crate::control::FormatLevel::STAMPS`]. It compares values with the control log even after
+/// An older copy from below [`FormatLevel::STAMPS`]. It compares values with the control log even after
 /// `upgrade finish`. The log's stamps can be too early, because a recovered store or another copy may have supplied them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OlderCopy<'a> {

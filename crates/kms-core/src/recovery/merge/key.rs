@@ -231,14 +231,6 @@ impl KeyCells {
         self.versions.retain(|id, version| version.is_settled || other.versions.contains_key(id));
     }
 
-    /// Drops pending versions, so that a merge with the `stored` resource has at most one.
-    pub(crate) fn keep_one_pending(&mut self, stored: Option<&KeyRecord>) {
-        let is_new = |it: &LocalMaterial| stored.is_none_or(|stored| stored.material(&it.material_id).is_none());
-        let offered = self.materials().into_iter().rfind(|it| it.is_pending() && is_new(it));
-        let one = stored.and_then(KeyRecord::pending_material).or(offered.as_ref()).map(|it| it.material_id);
-        self.versions.retain(|id, version| version.is_settled || Some(*id) == one);
-    }
-
     /// Takes the key state, policy, description, schedule and tags of other cells, so that a merge with those keeps them.
     /// An operator's order to disable the key still applies.
     pub(crate) fn take_properties(&mut self, other: &Self) {

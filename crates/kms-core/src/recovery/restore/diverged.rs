@@ -46,7 +46,9 @@ impl LostChanges {
         let (restorer, mut lost) = (Restorer::new(region, terms, leaders), Self::default());
         for plan in saved.stages_for_own_cluster().iter().flatten().flat_map(|it| restorer.plan_shared(it, leaders)) {
             match plan.body {
-                Some(body) if body.level() <= leaders.format_level() => lost.withdrawals.push((plan.item, body)),
+                Some(body) if body.level() <= leaders.format_level().max(FormatLevel::FLOOR) => {
+                    lost.withdrawals.push((plan.item, body))
+                }
                 _ if plan.fate == SharedFate::Unchanged => {}
                 _ => lost.to_repeat.push(plan.item),
             }

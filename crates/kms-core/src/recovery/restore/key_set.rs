@@ -5,8 +5,8 @@ use super::settings::plan_disable_order;
 use super::step::Draft;
 use super::{Action, Addition, Consent, Fate, KeyReport, Obstacle, Offer, Offered, Present, Restorer, Step};
 use crate::control::{
-    Activation, ControlState, FormatLevel, Holder, HolderStatus, HoldingEnd, KeptProperties, KeyEnd, KeySet,
-    MaterialVersion, Placement, ResealMaterial, RestoreMaterial, SealedBox, Subject,
+    Activation, ControlState, Holder, HolderStatus, HoldingEnd, KeptProperties, KeyEnd, KeySet, MaterialVersion,
+    Placement, ResealMaterial, RestoreMaterial, SealedBox, Subject,
 };
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::copies::{Absence, Availability, Report, availability};
@@ -215,21 +215,17 @@ impl Restorer {
             report.fate = Fate::Destroyed;
             return None;
         }
-        let Some(set) = self.kept(rows, present).and_then(|kept| self.returning_set(saved, record, kept, control))
-        else {
+        let Some(set) = self.kept(rows, present).and_then(|kept| self.returning_set(saved, record, kept)) else {
             report.fate = Fate::NoMaterial;
             return None;
         };
         report.fate = Fate::Returns;
-        let is_recorded_as_deleted = control.history(&set.key_id).is_some_and(|history| history.deleted.is_some());
-        let needs_upgrade = is_recorded_as_deleted && control.format_level() < FormatLevel::COPIES;
         // A rule only makes the key wait for the backup of an allowed Region, which an operator can declare lost.
         let is_allowed =
             |other: &RegionName| control.region(other).is_some() && forbidding(control, saved, record, other).is_none();
         let is_only_copy = self.terms.brought_back.contains(&record.key_id) || !saved.holders.keys().any(is_allowed);
         let rule = forbidding(control, saved, record, &self.region);
-        let needs_upgrade = needs_upgrade || rule.is_some() && control.format_level() < FormatLevel::EVIDENCE;
-        report.obstacle = rule.filter(|_| !is_only_copy).or(needs_upgrade.then_some(Obstacle::Upgrade));
+        report.obstacle = rule.filter(|_| !is_only_copy);
         if report.obstacle.is_some() {
             return None;
         }
@@ -239,27 +235,19 @@ impl Restorer {
         self.plan_rows(offer, rows, None, present, report);
         // The history records these, so that a backup which has one of them proves that it is of this key.
         let is_lacking = |it: &&MaterialVersion| it.activation.is_some() && set.material(&it.material_id).is_none();
-        let lacking =
-            saved.materials.iter().filter(is_lacking).filter(|_| control.format_level() >= FormatLevel::STAMPS);
+        let lacking = saved.materials.iter().filter(is_lacking);
         let lacking = lacking.map(|version| addressed(&self.region, version, saved, [&self.region])).collect();
         Some(Step(Draft::KeySet(Box::new(set), lacking)))
     }
 
     /// Returns the key set with this Region as primary and only holder, or `None` if the backup has no material for it.
-    fn returning_set(
-        &self,
-        saved: &KeySet,
-        record: &KeyRecord,
-        kept: KeptProperties,
-        control: &ControlState,
-    ) -> Option<KeySet> {
+    fn returning_set(&self, saved: &KeySet, record: &KeyRecord, kept: KeptProperties) -> Option<KeySet> {
         let mut set = saved.clone();
         // The control log sets the time at which it adds the Region.
         let holder = Holder::new(Timestamp::from_millis(0), kept.properties.clone());
         set.holders = BTreeMap::from([(self.region.clone(), Holder { kept: Some(kept), ..holder })]);
         set.primary = self.region.clone();
-        let claim = saved.claim_of(&self.region).unwrap_or_default();
-        set.primary_claim = (control.format_level() >= FormatLevel::EVIDENCE).then_some(claim);
+        set.primary_claim = Some(saved.claim_of(&self.region).unwrap_or_default());
         set.epoch = set.epoch.saturating_add(1);
         // The Region may have been behind when the backup was made. Another Region's backup can add the rest.
         set.materials.retain(|version| saved.is_external() || record.has_material(&version.material_id));
@@ -327,7 +315,7 @@ impl Restorer {
         } else if is_unconfirmed || adds_version && !control.may_add_versions(set, &self.region) {
             Some(Obstacle::NotHeld)
         } else {
-            (control.format_level() < FormatLevel::COPIES).then_some(Obstacle::Upgrade)
+            None
         }
     }
 

@@ -3,7 +3,7 @@
 //! Nothing authenticates such a backup. A rehearsal has the same key IDs and material, and a made-up backup can have any stamps.
 //! So only this cluster's own state decides.
 
-use crate::control::{ControlState, FormatLevel};
+use crate::control::ControlState;
 use crate::recovery::backup::KeyBackup;
 use crate::regional::{KeyStamps, RegionalState, Removal};
 use kms_types::{AccountId, AliasName, KeyId, Timestamp};
@@ -30,13 +30,7 @@ impl OwnKeys<'_> {
         };
 
         let mut copies = set.holders.values().filter_map(|holder| holder.kept.as_ref()?.stamps.as_ref());
-        let is_adopted = if self.control.format_level() >= FormatLevel::STAMPS {
-            copies.any(KeyStamps::is_adopted)
-        } else {
-            // Without stamps, the control log shows only that some backup has returned the key.
-            self.control.history(key_id).is_some_and(|history| history.restored)
-        };
-        is_after_founding(self.control, set.created_at) && !is_adopted
+        is_after_founding(self.control, set.created_at) && !copies.any(KeyStamps::is_adopted)
     }
 
     /// Returns whether a tombstone would take something from one of these keys.

@@ -3,7 +3,6 @@
 use super::own_keys::needs_adoption;
 use super::step::Draft;
 use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Step};
-use crate::control::FormatLevel;
 use crate::control::identity::{IdentityState, Meant};
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::legacy::{Kinship, obstacle_to_succession};
@@ -47,9 +46,9 @@ impl Restorer {
     pub(in crate::recovery) fn translated(&self, key: &KeyBackup, present: &Present<'_>) -> (KeyRecord, KeyStamps) {
         let key_id = key.record.key_id;
         let mut stamps = self.stamps_of(key, present.control);
-        // Earlier versions refuse a store with a lineage. Only here and for a renewed replica does one begin.
-        let is_recorded = key_id.is_multi_region() && present.control.format_level() >= FormatLevel::EVIDENCE;
-        stamps.lineage = Replica::of(&key.record, &stamps).continued_at(present.now).filter(|_| is_recorded);
+        // Only here and for a renewed replica does a lineage begin.
+        let lineage = Replica::of(&key.record, &stamps).continued_at(present.now);
+        stamps.lineage = if key_id.is_multi_region() { lineage } else { None };
         if self.terms.new_cluster && needs_adoption(key, present.control) {
             stamps.mark_adopted();
         }
@@ -114,10 +113,6 @@ impl Restorer {
         if let Some(question) = existing.and_then(|existing| self.settle_dispute(cell, (record, existing), present)) {
             report.obstacle = Some(question);
             return None;
-        }
-        if present.control.format_level() < FormatLevel::STAMPS {
-            // Earlier versions refuse a store in which two imports of a key wait.
-            cell.keep_one_pending(existing.map(AsRef::as_ref));
         }
         let until = key.grants.last().map(|grant| grant.grant_id).filter(|_| key.more);
         let grants = GrantRange { after: offer.grants_after, until };

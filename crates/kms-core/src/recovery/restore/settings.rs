@@ -3,7 +3,7 @@
 
 use super::step::Draft;
 use super::{Action, Addition, Consent, KeyReport, Offered, Present, Restorer, Step};
-use crate::control::{ControlBody, ControlState, FormatLevel, KeySet, MaterialVersion, RecoveryBody};
+use crate::control::{ControlBody, ControlState, KeySet, MaterialVersion, RecoveryBody};
 use crate::regional::{KeyRecord, KeyStamps, Property};
 
 impl Restorer {
@@ -19,7 +19,7 @@ impl Restorer {
     ) -> Option<Step> {
         // A made-up backup has no material of the key.
         let is_proven = set.is_external() || set.materials.iter().any(|it| record.has_material(&it.material_id));
-        if !is_proven || consent == Consent::NotAsked || control.format_level() < FormatLevel::STAMPS {
+        if !is_proven || consent == Consent::NotAsked {
             return None;
         }
         let body = Addition { region: &self.region, control, set, may_hold: &|_| false }.command(Offered {
@@ -45,9 +45,6 @@ impl Restorer {
         control: &ControlState,
     ) -> Option<u64> {
         let claim = saved.claim_of(&self.region);
-        if control.format_level() < FormatLevel::EVIDENCE {
-            return claim.filter(|_| joins || self.terms.new_cluster);
-        }
         set.primary_claim
             .and(claim.or(joins.then_some(0)))
             .filter(|_| control.forbidding_set(set, &self.region).is_none())
