@@ -9,8 +9,8 @@ mod residency;
 use crate::cast;
 use kms_core::RotationSchedule;
 use kms_core::control::{
-    ActivateMaterial, AddReplica, ControlBody, ControlCommand, ControlState, CreateKeySet, KeySet, ProposalId,
-    RegionRole, RegisterRegion, SealedBox, SetRotation, StageMaterial, UpdatePrimary,
+    ActivateMaterial, AddReplica, ControlBody, ControlCommand, ControlState, CreateKeySet, FormatLevel, KeySet,
+    ProposalId, RecoveryBody, RegionRole, RegisterRegion, SealedBox, SetRotation, StageMaterial, UpdatePrimary,
 };
 use kms_types::{KeyId, KeySpec, KeyUsage, Origin, RegionName, RotationType, Timestamp, limits};
 use proptest::prelude::*;
@@ -23,6 +23,7 @@ use std::sync::Arc;
 #[expect(missing_docs, reason = "the variants are those of ControlBody, and the repetition of an earlier command")]
 pub enum Wish {
     Register,
+    Trust,
     Create,
     CreateAsymmetric,
     CreateExternal,
@@ -87,7 +88,8 @@ pub struct Draw {
 pub fn draw() -> impl Strategy<Value = Draw> {
     use Wish as W;
     let wish = prop_oneof![
-        2 => Just(W::Register),
+        3 => Just(W::Register),
+        4 => Just(W::Trust),
         3 => Just(W::Create),
         1 => Just(W::CreateAsymmetric),
         3 => Just(W::CreateExternal),
@@ -139,7 +141,7 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Creates the commands that register three Regions that hold keys, and a witness.
+    /// Creates the commands that register three Regions that hold keys and a witness, and raise the level to the latest.
     pub fn directory(&mut self) -> Vec<ControlCommand> {
         let register = |n: usize| {
             let role = if n < cast::HOLDING_REGIONS { RegionRole::Full } else { RegionRole::Witness };
@@ -153,7 +155,9 @@ impl Proposer {
                 }),
             )
         };
-        (0..=cast::HOLDING_REGIONS).map(register).map(|(region, body)| self.wrap(region, body)).collect()
+        let raise = (cast::region(0), ControlBody::RaiseFormat(FormatLevel::LATEST));
+        let commands = (0..=cast::HOLDING_REGIONS).map(register).chain([raise]);
+        commands.map(|(region, body)| self.wrap(region, body)).collect()
     }
 
     /// Creates the command for a draw in this state.
@@ -166,6 +170,7 @@ impl Proposer {
         let (mut region, mut body) = match set {
             _ if draw.wish.is_about_the_directory() => self.about_the_directory(state, draw),
             _ if draw.wish == Wish::PutRules => (cast::region(draw.region), self.put_rules(state, draw)),
+            _ if draw.wish == Wish::Trust => (cast::region(draw.region), trust(state, draw)),
             Some(set) => self.about(set, draw),
             None => (cast::region(draw.region), self.create(draw)),
         };
@@ -219,6 +224,7 @@ impl Proposer {
             | Wish::CreateSessionKey
             | Wish::ResealSessionKey
             | Wish::PutRules
+            | Wish::Trust
             | Wish::Repeat => (chosen, self.create(draw)),
             Wish::Offer => (leader, self.offer(set, epoch, draw)),
             Wish::Report | Wish::ReportAbsent => self.report(set, draw),
@@ -341,6 +347,16 @@ impl Proposer {
         let schedule = (draw.region != 0).then_some(RotationSchedule { period_days, next_at });
         ControlBody::SetRotation(SetRotation { key_id, expected_epoch, schedule })
     }
+}
+
+/// Confirms a Region's new sealing key, if one has any.
+fn trust(state: &ControlState, draw: &Draw) -> ControlBody {
+    let waiting = state.regions().find_map(|entry| Some((&entry.region, entry.recovery.unconfirmed.as_ref()?)));
+    let (region, sealing_public_key) = match waiting {
+        Some((region, keys)) if draw.flaw != Some(Flaw::Value) => (region.clone(), keys.sealing_public_key.clone()),
+        _ => (cast::region(draw.region), vec![2]),
+    };
+    ControlBody::Recovery(RecoveryBody::TrustKeys { region, sealing_public_key, signing_public_key: Vec::new() })
 }
 
 fn activate(set: &KeySet, expected_epoch: u64, draw: &Draw) -> ControlBody {

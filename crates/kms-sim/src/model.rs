@@ -8,7 +8,9 @@ mod residency;
 
 pub use directory::{DirectoryModel, Role, User};
 
-use kms_core::control::{ControlBody, ControlCommand, CreateKeySet, ProposalId, RegionRole, StageMaterial};
+use kms_core::control::{
+    ControlBody, ControlCommand, CreateKeySet, ProposalId, RecoveryBody, RegionRole, RegisterRegion, StageMaterial,
+};
 use kms_types::{KeyId, KeyMaterialId, KeySpec, Origin, RegionName, RotationType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +20,8 @@ pub struct Model {
     regions: BTreeMap<RegionName, RegionRole>,
     /// The sealing key of every Region, and when it was registered.
     sealing: BTreeMap<RegionName, (Vec<u8>, Timestamp)>,
+    /// New sealing keys that wait for an operator.
+    unconfirmed: BTreeMap<RegionName, Vec<u8>>,
     directory: DirectoryModel,
     keys: BTreeMap<KeyId, Key>,
     verdicts: BTreeMap<ProposalId, bool>,
@@ -80,22 +84,20 @@ impl Model {
     fn follow(&mut self, command: &ControlCommand) -> Option<()> {
         let (me, at) = (&command.region, command.at);
         match &command.body {
-            ControlBody::RegisterRegion(b) => {
-                let same_role = self.regions.get(me).is_none_or(|role| *role == b.role);
-                let has_key = !b.sealing_public_key.is_empty();
-                (same_role && has_key == (b.role == RegionRole::Full)).then_some(())?;
-                self.regions.insert(me.clone(), b.role);
-                // These Regions have no signing key, which would matter too.
-                let same_key = self.sealing.get(me).is_some_and(|(key, _)| *key == b.sealing_public_key);
-                if !same_key {
-                    self.sealing.insert(me.clone(), (b.sealing_public_key.clone(), at));
-                }
+            ControlBody::RegisterRegion(b) => self.follow_registration(me, at, b)?,
+            ControlBody::Recovery(RecoveryBody::TrustKeys { region, sealing_public_key, .. }) => {
+                (self.unconfirmed.get(region) == Some(sealing_public_key)).then_some(())?;
+                self.sealing.insert(region.clone(), (self.unconfirmed.remove(region)?, at));
             }
+            // A witness proposes nothing else.
+            _ if self.may_hold(me).is_none() => return None,
+            ControlBody::RaiseFormat(_) => {}
             ControlBody::CreateKeySet(b) => self.follow_creation(me, at, b)?,
             ControlBody::AddReplica(b) => {
                 self.may_hold(&b.replica)?;
                 let tags = [&b.initial.tags, &b.primary_tags];
                 self.allowed(&self.account_of(&b.key_id)?, &b.key_id, &tags, &b.replica)?;
+                self.spares_holders(&b.key_id, &b.initial.tags)?;
                 let key = self.led_by(me, &b.key_id, b.expected_epoch)?;
                 let versions: BTreeSet<_> = key.activated.iter().chain(&key.staged).filter(|_| !key.external).collect();
                 (!key.holders.contains_key(&b.replica) && b.boxes.keys().eq(versions)).then_some(())?;
@@ -128,7 +130,7 @@ impl Model {
                 key.next_rotation = b.schedule.map(|s| s.next_at);
             }
             ControlBody::UpdatePrimary(b) => {
-                // Any Region may propose this: a disconnected primary cannot, and a majority decides.
+                // Any Region with keys may propose this: a disconnected primary cannot, and a majority decides.
                 let key = self.keys.get_mut(&b.key_id)?;
                 let ready = key.holders.get(&b.to).is_some_and(|(_, ready)| *ready);
                 let current = key.primary == b.from && key.epoch == b.expected_epoch;
@@ -145,7 +147,6 @@ impl Model {
             ControlBody::SignCheckpoint(_)
             | ControlBody::CountersignCheckpoint(_)
             | ControlBody::DeclareAuditBreak(_)
-            | ControlBody::RaiseFormat(_)
             | ControlBody::Membership(_)
             | ControlBody::RestoreKeySet(_)
             | ControlBody::MovePrimaries(_)
@@ -158,6 +159,23 @@ impl Model {
         }
         Some(())
     }
+
+    fn follow_registration(&mut self, me: &RegionName, at: Timestamp, b: &RegisterRegion) -> Option<()> {
+        let same_role = self.regions.get(me).is_none_or(|role| *role == b.role);
+        let has_key = !b.sealing_public_key.is_empty();
+        (same_role && has_key == (b.role == RegionRole::Full)).then_some(())?;
+        self.regions.insert(me.clone(), b.role);
+
+        // These Regions have no signing key, which would matter too.
+        let (key, _) = self.sealing.entry(me.clone()).or_insert_with(|| (b.sealing_public_key.clone(), at));
+        if *key == b.sealing_public_key {
+            self.unconfirmed.remove(me);
+        } else {
+            self.unconfirmed.insert(me.clone(), b.sealing_public_key.clone());
+        }
+        Some(())
+    }
+
     fn follow_creation(&mut self, me: &RegionName, at: Timestamp, b: &CreateKeySet) -> Option<()> {
         self.may_hold(me)?;
         self.allowed(&b.account, &b.key_id, &[&b.initial.tags], me)?;

@@ -65,8 +65,7 @@ impl<B: Boxes> Place<'_, B> {
         let may_act = has_sealing_key && knowledge == Knowledge::Current;
         let opens = |id: &KeyMaterialId, sealed: &SealedBox| boxes.open(sealed).as_ref() == Some(id);
         let corrected = |(entry, set): (&Arc<RegionEntry>, &Arc<KeySet>)| {
-            let outdated =
-                || reconcile::outdated_boxes(entry, (set, regional.key(key_id)?), control.format_level(), opens);
+            let outdated = || reconcile::outdated_boxes(entry, (set, regional.key(key_id)?), opens);
             reconcile::withdrawn_report(entry, set, opens).or_else(outdated)
         };
         if let Some(body) = control.region(region).zip(control.key_set(key_id)).filter(|_| may_act).and_then(corrected)
@@ -117,10 +116,10 @@ impl<B: Boxes> Place<'_, B> {
         };
         let (opened, materials): (Vec<_>, Vec<_>) = install.materials.iter().partition(|id| opens(id));
         let wrap = |material_id: KeyMaterialId| NewMaterial { material_id, wrapped: material_id.as_bytes().to_vec() };
-        install.command(opened.into_iter().map(wrap).collect()).map(Task::Submit).or_else(|| {
-            set.report_unopened(self.region, materials.into_iter().collect(), self.control.format_level())
-                .map(Task::Propose)
-        })
+        install
+            .command(opened.into_iter().map(wrap).collect())
+            .map(Task::Submit)
+            .or_else(|| set.report_unopened(self.region, materials.into_iter().collect()).map(Task::Propose))
     }
 }
 

@@ -6,6 +6,7 @@ mod behind;
 mod checkpoints;
 mod copies;
 mod directory;
+mod earlier_versions;
 mod failover;
 mod fingerprints;
 mod format_level;
@@ -28,9 +29,9 @@ mod turns;
 mod withdrawals;
 
 use kms_core::control::{
-    ActivateMaterial, AddReplica, ControlBody, ControlCommand, ControlEffect, ControlOutcome, ControlState,
-    CreateKeySet, FORMER_SIGNING_KEYS_MAX, InitialProperties, ProposalId, Refusal, RegionRole, RegisterRegion,
-    SealedBox, SetRotation, StageMaterial, UpdatePrimary,
+    ActivateMaterial, AddReplica, ControlBody, ControlChange, ControlCommand, ControlEffect, ControlOutcome,
+    ControlState, CreateKeySet, FORMER_SIGNING_KEYS_MAX, FormatLevel, InitialProperties, ProposalId, Refusal,
+    RegionRole, RegisterRegion, SealedBox, SetRotation, StageMaterial, UpdatePrimary,
 };
 use kms_core::reconcile::{Step, next_step};
 use kms_core::recovery::behind::Knowledge;
@@ -52,7 +53,19 @@ struct Log {
 impl Log {
     /// Creates a cluster of two Regions with one key. Its primary is in `a()`, its replica, if any, in `b()`.
     fn with_key(replica: bool) -> Self {
-        let mut log = Self { state: ControlState::default(), now: 0 };
+        Self::with_key_at(FormatLevel::LATEST, replica)
+    }
+
+    /// Creates an empty cluster at a level.
+    fn at_level(level: FormatLevel) -> Self {
+        let mut state = ControlState::default();
+        state.absorb(&ControlChange::PutFormatLevel(level));
+        Self { state, now: 0 }
+    }
+
+    /// As [`Self::with_key`], for tests of the rules of earlier entries.
+    fn with_key_at(level: FormatLevel, replica: bool) -> Self {
+        let mut log = Self::at_level(level);
         for region in [a(), b()] {
             let body =
                 RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
@@ -121,6 +134,12 @@ impl Log {
             on_demand_limit: 25,
         })
     }
+}
+
+/// Confirms a Region's new keys.
+fn trust(region: RegionName, sealing: &[u8], signing: &[u8]) -> ControlBody {
+    let (sealing_public_key, signing_public_key) = (sealing.to_vec(), signing.to_vec());
+    ControlBody::Recovery(kms_core::control::RecoveryBody::TrustKeys { region, sealing_public_key, signing_public_key })
 }
 
 pub(crate) fn a() -> RegionName {
@@ -255,7 +274,7 @@ fn a_rotation_period_out_of_range_is_refused() {
 
 #[test]
 fn a_new_signing_key_keeps_the_former_ones_and_a_missing_one_changes_nothing() {
-    let mut log = Log { state: ControlState::default(), now: 0 };
+    let mut log = Log::at_level(FormatLevel::LATEST);
     let register = |key: &[u8]| {
         ControlBody::RegisterRegion(RegisterRegion {
             sealing_public_key: vec![1],
@@ -268,12 +287,16 @@ fn a_new_signing_key_keeps_the_former_ones_and_a_missing_one_changes_nothing() {
     assert_eq!((line(&log).signing_public_key.as_slice(), line(&log).former_signing_keys.len()), (&b""[..], 0));
     log.does(&a(), register(b"first"));
     assert_eq!((line(&log).signing_public_key.as_slice(), line(&log).former_signing_keys.len()), (&b"first"[..], 0));
-    log.does(&a(), register(b"second"));
+    let renew = |log: &mut Log, key: &[u8]| {
+        log.does(&a(), register(key));
+        log.does(&a(), trust(a(), &[1], key));
+    };
+    renew(&mut log, b"second");
     log.does(&a(), register(b""));
     assert_eq!(line(&log).signing_public_key, b"second");
     assert_eq!(line(&log).former_signing_keys, [b"first"]);
     for n in 0..100_u8 {
-        log.does(&a(), register(&[n]));
+        renew(&mut log, &[n]);
     }
     assert_eq!(line(&log).former_signing_keys.len(), FORMER_SIGNING_KEYS_MAX);
     assert_eq!(line(&log).former_signing_keys.last(), Some(&vec![98]));
@@ -282,7 +305,7 @@ fn a_new_signing_key_keeps_the_former_ones_and_a_missing_one_changes_nothing() {
 
 #[test]
 fn keys_that_cannot_be_rotated_never_are() {
-    let mut log = Log { state: ControlState::default(), now: 0 };
+    let mut log = Log::at_level(FormatLevel::LATEST);
     let register =
         RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
     log.does(&a(), ControlBody::RegisterRegion(register));

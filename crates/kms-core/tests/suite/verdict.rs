@@ -16,7 +16,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 44] = [
+const FAULTS: [(Fault, &str, Impact); 45] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -60,6 +60,7 @@ const FAULTS: [(Fault, &str, Impact); 44] = [
     (|it| it.backup_gap = Some(BackupGap::InContainer(why())), "not-backed-up", Impact::Unhealthy),
     (|it| it.retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),
     (|it| it.mirror_retention_failure = Some("the share hangs".to_owned()), "audit-retention", Impact::Unhealthy),
+    (|it| it.migrates_from = Some(FormatLevel::APPLICATIONS), "migrating", Impact::Unhealthy),
     (|it| folder(it).of_later_cluster = vec![why()], "second-writer", Impact::Unhealthy),
 ];
 
@@ -85,7 +86,7 @@ fn each_fault_is_one_finding_that_names_the_region_and_a_step_and_is_in_the_manu
 fn only_the_findings_that_are_new_in_version_1_0_wait_for_its_level() {
     let new_names = ["cannot-commit", "states-differ", "no-mirror", "not-backed-up", "open-trust"];
     for (fault, name, _) in FAULTS {
-        let level = if new_names.contains(&name) { FormatLevel::SAFE_DEFAULTS } else { FormatLevel::FIRST };
+        let level = if new_names.contains(&name) { FormatLevel::SAFE_DEFAULTS } else { FormatLevel::FLOOR };
         assert_eq!(findings(&after(&[fault]))[0].level, level, "{name}");
     }
 }

@@ -3,10 +3,12 @@
 
 use super::Model;
 use kms_core::control::{
-    ControlBody, ControlCommand, HoldingEnd, InitialProperties, PutResidencyRules, ResidencyException, ResidencyRule,
+    ControlBody, ControlCommand, HoldingEnd, PutResidencyRules, ResidencyException, ResidencyRule,
 };
 use kms_types::{AccountId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+
+type Tags = BTreeMap<String, String>;
 
 /// A period in which a Region holds a material version.
 #[derive(Clone, Debug)]
@@ -31,8 +33,8 @@ pub(super) struct Residency {
     rules: Vec<ResidencyRule>,
     accepted: BTreeSet<ResidencyException>,
     accounts: BTreeMap<KeyId, AccountId>,
-    /// Properties of resources that are being created.
-    creating: BTreeMap<(KeyId, RegionName), InitialProperties>,
+    /// The tags of each key in each of its Regions.
+    tags: BTreeMap<KeyId, BTreeMap<RegionName, Tags>>,
     holdings: BTreeMap<KeyId, Vec<Holding>>,
     /// Activated material, with the excluded Regions.
     without: BTreeMap<KeyMaterialId, BTreeSet<RegionName>>,
@@ -53,11 +55,24 @@ impl Model {
         &self,
         account: &AccountId,
         key_id: &KeyId,
-        tags: &[&BTreeMap<String, String>],
+        tags: &[&Tags],
         region: &RegionName,
     ) -> Option<()> {
         let Residency { rules, accepted, .. } = &self.residency;
-        allowed(rules, accepted, account, key_id, tags, region).then_some(())
+        let all_tags = [tags, &self.residency.tags_of(key_id)].concat();
+        allowed(rules, accepted, account, key_id, &all_tags, region).then_some(())
+    }
+
+    /// Accepts a new replica's tags unless they bring a rule to the key that one of its holders breaks. No exception covers that.
+    pub(super) fn spares_holders(&self, key_id: &KeyId, tags: &Tags) -> Option<()> {
+        let (account, before) = (self.account_of(key_id)?, self.residency.tags_of(key_id));
+        let holders = &self.keys.get(key_id)?.holders;
+        let is_new = |rule: &&ResidencyRule| {
+            is_about(rule, &account, key_id, &[tags]) && !is_about(rule, &account, key_id, &before)
+        };
+
+        let mut new_rules = self.residency.rules.iter().filter(is_new);
+        new_rules.all(|rule| holders.keys().all(|region| rule.allow.contains(region))).then_some(())
     }
 
     pub(super) fn account_of(&self, key_id: &KeyId) -> Option<AccountId> {
@@ -71,8 +86,7 @@ impl Model {
         for (key_id, key) in &self.keys {
             for region in key.holders.keys() {
                 let account = self.account_of(key_id)?;
-                let creating = self.residency.creating.get(&(*key_id, region.clone()));
-                let tags: Vec<_> = creating.iter().map(|initial| &initial.tags).collect();
+                let tags = self.residency.tags_of(key_id);
                 allowed(&b.rules, &b.accepted, &account, key_id, &tags, region).then_some(())?;
             }
         }
@@ -89,25 +103,25 @@ impl Model {
         match &command.body {
             ControlBody::CreateKeySet(b) => {
                 residency.accounts.insert(b.key_id, b.account);
-                residency.creating.insert((b.key_id, me.clone()), b.initial.clone());
+                residency.tags.entry(b.key_id).or_default().insert(me.clone(), b.initial.tags.clone());
                 let holdings = residency.holdings.entry(b.key_id).or_default();
                 holdings.extend(b.first.iter().map(|(id, _)| Holding::begin(me, *id, at)));
                 residency.without.extend(b.first.iter().map(|(id, _)| (*id, BTreeSet::new())));
             }
             ControlBody::AddReplica(b) => {
-                residency.creating.insert((b.key_id, b.replica.clone()), b.initial.clone());
+                residency.tags.entry(b.key_id).or_default().insert(b.replica.clone(), b.initial.tags.clone());
                 let holdings = residency.holdings.entry(b.key_id).or_default();
                 holdings.extend(b.boxes.keys().map(|id| Holding::begin(&b.replica, *id, at)));
             }
             ControlBody::ReplicaReady { key_id, .. } => {
-                residency.creating.remove(&(*key_id, me.clone()));
                 let without = residency.without.clone();
                 let received = |id: &KeyMaterialId| without.get(id).is_some_and(|regions| !regions.contains(me));
                 let installed = |it: &&mut Holding| !was_ready && it.region == *me && received(&it.material_id);
                 residency.open(key_id).filter(installed).for_each(|it| it.installed = it.installed.or(Some(at)));
             }
             ControlBody::RemoveReplica { key_id, .. } => {
-                residency.creating.remove(&(*key_id, me.clone()));
+                residency.tags.entry(*key_id).or_default().remove(me);
+                residency.accepted.retain(|it| it.key_id != *key_id || it.region != *me);
                 let mine = |it: &&mut Holding| it.region == *me;
                 residency.open(key_id).filter(mine).for_each(|it| it.ended = Some((at, HoldingEnd::ReplicaRemoved)));
             }
@@ -137,6 +151,13 @@ impl Model {
             ControlBody::WithdrawImportedMaterial { key_id, material_id, .. } => {
                 let of_it = |it: &&mut Holding| it.material_id == *material_id;
                 residency.open(key_id).filter(of_it).for_each(|it| it.ended = Some((at, HoldingEnd::Withdrawn)));
+
+                // The primary Region has seen the material, also if no Region has reported it.
+                let ended = Some((at, HoldingEnd::Withdrawn));
+                let holdings = residency.holdings.entry(*key_id).or_default();
+                if !holdings.iter().any(|it| it.material_id == *material_id && it.ended == ended) {
+                    holdings.push(Holding { ended, ..Holding::begin(me, *material_id, at) });
+                }
             }
             ControlBody::RegisterRegion(_)
             | ControlBody::ActivateMaterial(_)
@@ -163,6 +184,10 @@ impl Model {
 }
 
 impl Residency {
+    fn tags_of(&self, key_id: &KeyId) -> Vec<&Tags> {
+        self.tags.get(key_id).into_iter().flat_map(BTreeMap::values).collect()
+    }
+
     fn open(&mut self, key_id: &KeyId) -> impl Iterator<Item = &mut Holding> {
         self.holdings.get_mut(key_id).into_iter().flatten().filter(|it| it.ended.is_none())
     }
@@ -173,22 +198,21 @@ fn allowed(
     accepted: &BTreeSet<ResidencyException>,
     account: &AccountId,
     key_id: &KeyId,
-    tags: &[&BTreeMap<String, String>],
+    tags: &[&Tags],
     region: &RegionName,
 ) -> bool {
     if accepted.contains(&ResidencyException { key_id: *key_id, region: region.clone(), rule: None }) {
         return true;
     }
-    for rule in rules {
-        let owner = rule.accounts.is_empty() || rule.accounts.contains(account);
-        let named = rule.keys.is_empty() || rule.keys.contains(key_id);
-        let tagged = match &rule.tag {
-            None => true,
-            Some((key, value)) => tags.iter().any(|tags| tags.get(key).is_some_and(|found| found == value)),
-        };
-        if owner && named && tagged && !rule.allow.contains(region) {
-            return false;
-        }
-    }
-    true
+    rules.iter().all(|rule| !is_about(rule, account, key_id, tags) || rule.allow.contains(region))
+}
+
+fn is_about(rule: &ResidencyRule, account: &AccountId, key_id: &KeyId, tags: &[&Tags]) -> bool {
+    let owner = rule.accounts.is_empty() || rule.accounts.contains(account);
+    let named = rule.keys.is_empty() || rule.keys.contains(key_id);
+    let tagged = match &rule.tag {
+        None => true,
+        Some((key, value)) => tags.iter().any(|tags| tags.get(key).is_some_and(|found| found == value)),
+    };
+    owner && named && tagged
 }

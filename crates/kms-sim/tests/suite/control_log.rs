@@ -186,9 +186,9 @@ fn every_command_succeeds_and_every_refusal_occurs() {
             };
         }
     }
-    assert_eq!(done.len(), 27, "kinds of command that succeeded: {done:?}");
+    assert_eq!(done.len(), 29, "kinds of command that succeeded: {done:?}");
     // All refusals except RotationLimit, for which these logs are too short.
-    assert_eq!(refused.len(), 30, "refusals: {refused:?}");
+    assert_eq!(refused.len(), 31, "refusals: {refused:?}");
 }
 
 #[test]

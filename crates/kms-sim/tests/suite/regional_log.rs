@@ -3,6 +3,7 @@
 //! A failing case prints its smallest input and saves its seed in `regional_log.proptest-regressions`. Commit that
 //! file, and run `cargo test -p kms-sim --test suite regional_log` to replay it.
 
+use kms_core::control::{ControlChange, ControlState, FormatLevel};
 use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{
     CreateKey, GrantConstraints, GrantPrincipal, ImportMaterial, LastUse, NewGrant, NewMaterial, RegionalApplied,
@@ -211,7 +212,9 @@ impl Run {
     }
 
     fn check_due(&self) -> Result<(), TestCaseError> {
-        let items = due(&cast::region(0), &self.state, &Default::default(), Knowledge::Current, at(self.now), 100);
+        let mut control = ControlState::default();
+        control.absorb(&ControlChange::PutFormatLevel(FormatLevel::LATEST));
+        let items = due(&cast::region(0), &self.state, &control, Knowledge::Current, at(self.now), 100);
         let expired = self.model.keys.iter().flat_map(|(number, key)| {
             let over = key.present.iter().filter(|(_, ends)| ends.is_some_and(|ends| ends <= self.now));
             over.map(|(m, _)| (key_id(*number), cast::material((*m).into())))

@@ -42,7 +42,7 @@ type Copy = (RegionalState, ControlState);
 impl Site {
     /// Returns a site whose control log keeps no stamps, and one whose log does.
     fn at_both_levels(origin: Origin) -> [Self; 2] {
-        [FormatLevel::COPIES, FormatLevel::STAMPS].map(|level| Self::new(origin, level))
+        [FormatLevel::COPIES, FormatLevel::LATEST].map(|level| Self::new(origin, level))
     }
 
     /// Creates `key()` and `single()`, both with material 1.
@@ -98,8 +98,9 @@ impl Site {
     fn task(&self, knowledge: Knowledge) -> Option<Task> {
         let (region, control, regional, has_sealing_key) = (&a(), &self.log.state, &self.state, self.has_sealing_key);
         let (day, default_policy) = (DayLength::default(), &|_: &_| "default".to_owned());
-        Place { region, control, regional, knowledge, has_sealing_key, clocks: [LATE; 2], day, default_policy }
-            .next_task(&key())
+        let place =
+            Place { region, control, regional, knowledge, has_sealing_key, clocks: [LATE; 2], day, default_policy };
+        self.log.next_task(&place)
     }
 
     /// Applies a command by the clock of the control log, without telling that log.
@@ -163,7 +164,10 @@ impl Site {
     }
 
     fn due(&self, knowledge: Knowledge) -> Vec<Due> {
-        due(&a(), &self.state, &self.log.state, knowledge, LATE, 10)
+        // Nothing is due before the upgrade is finished.
+        let mut log = self.log.clone();
+        log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
+        due(&a(), &self.state, &log.state, knowledge, LATE, 10)
     }
 
     fn is_done_late(&mut self, body: RegionalBody) -> bool {
@@ -187,7 +191,7 @@ impl Site {
         self.does(delete(single(), Some(50)));
         assert!(self.is_done_late(RegionalBody::DestroyKey(single())));
         let (report, keys) = self.log.state.report_of_destroyed(&self.state).unwrap();
-        self.log.does(&a(), report);
+        self.log.does(&a(), self.log.as_at_level(report));
         self.edit(RegionalBody::ForgetDestroyed(keys));
     }
 
@@ -280,7 +284,7 @@ fn a_primary_in_a_copy_starts_no_waiting_period_when_its_replicas_are_gone() {
 
 #[test]
 fn a_copy_takes_a_cancellation_from_a_control_log_with_stamps() {
-    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::LATEST);
     site.does(delete(key(), Some(50)));
     let copy = site.copy();
     site.does(RegionalBody::CancelDeletion(key()));
@@ -321,7 +325,7 @@ fn a_copy_deletes_imported_material_that_a_caller_has_deleted_since() {
 #[test]
 fn a_copy_drops_destroyed_keys_but_none_that_an_operator_has_brought_back() {
     for mut site in Site::at_both_levels(Origin::AwsKms) {
-        let (copy, backup) = (site.copy(), KeyBackup::all(&a(), &site.state, &site.log.state));
+        let (copy, backup) = (site.copy(), site.log.back_up(&a(), &site.state));
         site.destroy_single();
         site.log.does(&a(), ControlBody::DeleteKeySet { key_id: key() });
         site.start(&copy, false, Vec::new());
@@ -390,7 +394,7 @@ fn a_key_has_its_last_policy_and_state_after_any_number_of_lost_disks() {
 #[test]
 fn a_copy_loses_a_tag_whose_tombstone_has_left_the_control_log() {
     let tag = |name: &str| RegionalBody::Tag(key(), BTreeMap::from([(name.to_owned(), String::new())]));
-    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::LATEST);
     ["kept", "removed", "set again"].into_iter().for_each(|name| site.does(tag(name)));
     let copy = site.copy();
     site.does(RegionalBody::Untag(key(), ["removed".to_owned(), "set again".to_owned()].into()));
@@ -402,7 +406,7 @@ fn a_copy_loses_a_tag_whose_tombstone_has_left_the_control_log() {
 
 #[test]
 fn a_lost_disk_does_not_count_as_a_deletion_of_imported_material() {
-    let mut site = Site::new(Origin::External, FormatLevel::STAMPS);
+    let mut site = Site::new(Origin::External, FormatLevel::LATEST);
     let (copy, import) = (site.copy(), Property::Import(material(1)));
     let is_deleted = |site: &Site| {
         let kept = site.log.state.key_set(&key()).unwrap().holders[&a()].kept.clone().unwrap();
@@ -444,7 +448,7 @@ fn an_empty_store_reports_a_missing_import_only_after_its_loss() {
 
 #[test]
 fn a_new_disk_takes_a_late_policy_of_the_lost_one_before_the_key_is_usable() {
-    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::LATEST);
     site.settle();
     site.edit(RegionalBody::PutKeyPolicy(key(), "strict".into(), NameEpoch::FIRST));
     let Some(Task::Propose(in_flight)) = site.task(Knowledge::Current) else { panic!("the policy is not kept") };
@@ -460,7 +464,7 @@ fn a_new_disk_takes_a_late_policy_of_the_lost_one_before_the_key_is_usable() {
 
 #[test]
 fn a_log_that_goes_back_during_the_creation_of_a_disabled_key_does_not_enable_it() {
-    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::LATEST);
     let earlier = site.log.state.clone();
     site.does(RegionalBody::DisableKey(key()));
     site.state = RegionalState::default();
@@ -474,7 +478,8 @@ fn a_log_that_goes_back_during_the_creation_of_a_disabled_key_does_not_enable_it
 #[test]
 fn properties_without_stamps_undo_nothing_in_a_copy_that_has_stamps() {
     let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
-    let kept = KeptProperties::of(site.record(key()), &Default::default(), FormatLevel::COPIES).unwrap();
+    let kept = KeptProperties::of(site.record(key()), &Default::default(), FormatLevel::LATEST).unwrap();
+    let kept = crate::control::earlier_versions::kept_at(FormatLevel::COPIES, kept);
     let body = RecoveryBody::KeepProperties { key_id: key(), added_at: site.log.added_at(&a()), kept };
     site.log.does(&a(), ControlBody::Recovery(body));
     site.edit(RegionalBody::DisableKey(key()));

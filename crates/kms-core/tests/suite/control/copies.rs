@@ -1,9 +1,7 @@
 //! Usable copies, the plans that count them, and the commands of a removal.
 
 use super::{Log, a, activate, b, key, material};
-use kms_core::control::{
-    ControlBody, ControlChange, FormatLevel, KeyEnd, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal,
-};
+use kms_core::control::{ControlBody, ControlChange, KeyEnd, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal};
 use kms_core::recovery::copies::{Absence, Availability, Copies, Departure, Inventories, Loss, LossPlan, StoredKey};
 use kms_types::{KeyId, Origin, RegionName, RotationType};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +14,6 @@ fn c() -> RegionName {
 /// Returns the members 1 in `a()`, 2 in `b()` and 3 in `c()`. The first two hold a key with the versions 1 and 2.
 fn log() -> Log {
     let mut log = Log::with_key(true);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
     let node = |(region, node_id)| NewMember { node_id, region, address: "host:1".to_owned(), witness: false };
     let founders = [a(), b(), c()].into_iter().zip(1..).map(node).collect();
     log.does(&a(), ControlBody::Membership(MembershipBody::Record(founders)));
@@ -171,7 +168,6 @@ fn a_change_is_refused_if_a_region_that_its_plan_counts_on_has_left() {
     let relies_on = Copies { control: &log.state, inventories: &inventories }.relied_on(&a());
     let by = NewMember { node_id: 4, region: a(), address: "host:1".to_owned(), witness: false };
     let replace = ControlBody::Membership(MembershipBody::Replace { node_id: 1, by, relies_on });
-    assert_eq!(replace.level(), FormatLevel::COPIES);
     remove(&mut log, &inventories, 2, b());
     log.refuses(&c(), replace, Refusal::MembersChanged);
 }
@@ -240,7 +236,6 @@ fn a_plan_names_material_that_only_the_departing_store_has_and_the_control_log_l
 #[test]
 fn a_plan_names_an_unrecorded_copy_of_a_key_that_was_given_up() {
     let mut log = log();
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
     let holders = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
     log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: log.added_at(&b()) });
     log.does(&c(), ControlBody::Membership(MembershipBody::GiveUpKeys { node_id: 1, keys: [key()].into() }));

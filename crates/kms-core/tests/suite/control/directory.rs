@@ -2,7 +2,7 @@
 
 use super::{Log, a, at, b, sealed};
 use kms_core::control::identity::{CreatePrincipal, IdentityBody, PrincipalChange, RecipientBox, RecipientBoxes};
-use kms_core::control::{ControlBody, Refusal, RegionRole, RegisterRegion};
+use kms_core::control::{ControlBody, FormatLevel, Refusal, RegionRole, RegisterRegion};
 use kms_types::{AccessKeyId, AccountId, IamName, IamPath, PrincipalId, RegionName};
 use std::collections::BTreeMap;
 
@@ -101,6 +101,7 @@ fn a_region_with_a_new_sealing_key_gets_a_new_box_once() {
     log.declines(reseal(log.boxes(&[b()])), Refusal::BoxesMismatch);
     let before = log.boxes(&[b()]);
     log.does(&b(), register(b"renewed", RegionRole::Full));
+    log.does(&a(), super::trust(b(), b"renewed", b""));
     for boxes in [BTreeMap::new(), before, log.boxes(&[a(), b()])] {
         log.declines(reseal(boxes), Refusal::BoxesMismatch);
     }
@@ -147,7 +148,7 @@ fn deleting_a_user_deletes_its_access_keys_and_certificate() {
 
 #[test]
 fn a_user_has_limited_policies_and_tags() {
-    let mut log = Log::with_key(false);
+    let mut log = Log::with_key_at(FormatLevel::MEMBERS, false);
     let tags = (0..51).map(|n| (n.to_string(), String::new())).collect();
     log.declines(create(CreatePrincipal { tags, ..user("alice", None) }), Refusal::IdentityLimit);
     log.declines(create(user("alice", Some(""))), Refusal::Malformed);
@@ -166,7 +167,7 @@ fn a_user_has_limited_policies_and_tags() {
     let absent = PrincipalChange::DeletePolicy(IamName::parse("p10").unwrap());
     log.declines(change("alice", absent), Refusal::PolicyNotFound);
     log.declines(change("bob", PrincipalChange::Enabled(false)), Refusal::PrincipalNotFound);
-    log.does(&a(), ControlBody::RaiseFormat(kms_core::control::FormatLevel::COPIES));
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
     log.changes(put(9, &"x".repeat(262_144)));
     log.declines(put(9, &"x".repeat(262_145)), Refusal::IdentityLimit);
 }

@@ -9,7 +9,6 @@ fn moves(to: RegionName, epoch: u64, is_departure: bool) -> ControlBody {
 
 fn left_a() -> Log {
     let mut log = Log::with_key(true);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
     log.does(&b(), moves(b(), 1, true));
     log
 }
@@ -52,7 +51,6 @@ fn a_key_that_leaves_alone_during_an_outage_remembers_it_too() {
     let body = UpdatePrimary { key_id: key(), from: a(), to: b(), expected_epoch: 1, is_departure: true };
     assert_eq!(ControlBody::UpdatePrimary(body.clone()).level(), FormatLevel::SAFE_DEFAULTS);
 
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::SAFE_DEFAULTS));
     log.does(&b(), ControlBody::UpdatePrimary(body));
     assert_eq!(place(&log), (b(), 2, vec![a()]));
 }

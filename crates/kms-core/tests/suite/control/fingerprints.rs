@@ -14,7 +14,7 @@ fn current(log: &Log) -> Vec<String> {
 #[test]
 fn a_file_that_one_region_has_replaced_is_not_current_until_it_returns_to_it() {
     let mut log = Log::with_key(false);
-    assert_eq!((report("").level(), current(&log)), (FormatLevel::STAMPS, Vec::new()));
+    assert!(current(&log).is_empty());
     log.does(&a(), report("first"));
     log.does(&b(), report("first"));
     log.does(&a(), report("second"));
@@ -55,13 +55,12 @@ fn a_regions_own_history_shows_that_it_has_gone_back_to_a_former_file() {
 }
 
 #[test]
-fn certificates_are_on_record_from_their_level_and_stay_out_of_backups() {
+fn certificates_are_on_record_and_stay_out_of_backups() {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STABLE));
     for certificate in ["1:a", "1:b", "1:a"] {
         let files = [(FileKind::Certificate, certificate.to_owned())].into();
         let body = ControlBody::Recovery(RecoveryBody::ReportFingerprints(files));
-        assert_eq!(body.level(), FormatLevel::STABLE);
+        assert_eq!(body.level(), FormatLevel::FLOOR);
         log.does(&a(), body);
     }
 
@@ -119,9 +118,8 @@ fn an_acceptance_covers_no_later_withdrawal() {
 }
 
 #[test]
-fn a_report_of_secrets_is_bounded_and_needs_its_level() {
+fn a_report_of_secrets_is_bounded() {
     let too_many = secrets(&(0..).take(SECRETS_MAX + 1).collect::<Vec<u64>>(), None);
-    assert_eq!(too_many.level(), FormatLevel::STABLE);
     Log::with_key(false).refuses(&a(), too_many, Refusal::Malformed);
 }
 

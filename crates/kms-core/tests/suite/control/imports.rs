@@ -26,7 +26,7 @@ fn withdraw(n: u8) -> ControlBody {
 impl Log {
     /// Creates an EXTERNAL key without material, with its primary in `a()` and a replica in `b()`.
     fn with_external_key(spec: KeySpec) -> Self {
-        let mut log = Self { state: ControlState::default(), now: 0 };
+        let mut log = Self::at_level(FormatLevel::LATEST);
         for region in [a(), b()] {
             let body =
                 RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
@@ -99,7 +99,7 @@ fn a_replica_of_an_external_key_comes_without_boxes() {
 
 #[test]
 fn origin_and_first_material_belong_together() {
-    let mut log = Log { state: ControlState::default(), now: 0 };
+    let mut log = Log::at_level(FormatLevel::LATEST);
     let register =
         RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
     log.does(&a(), ControlBody::RegisterRegion(register));

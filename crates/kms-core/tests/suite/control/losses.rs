@@ -2,7 +2,7 @@
 
 use super::fingerprints::{outdated, report, secrets, with_equal_secrets};
 use super::*;
-use kms_core::control::{ControlChange, FileKind, Fingerprints, FormatLevel, LossRecord, RecoveryBody, RegionEntry};
+use kms_core::control::{ControlChange, FileKind, Fingerprints, LossRecord, RecoveryBody, RegionEntry};
 
 fn restored(record: &LossRecord) -> ControlBody {
     ControlBody::Recovery(RecoveryBody::ReportLosses(Box::new(record.clone())))
@@ -20,7 +20,6 @@ fn has_gone_back_to(log: &Log, file: &str) -> bool {
 
 fn with_files(files: &[&str]) -> Log {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STABLE));
     for file in files {
         log.does(&a(), report(file));
     }
@@ -105,7 +104,6 @@ fn a_backup_shows_the_return_to_an_earlier_file_too() {
 #[test]
 fn one_backup_shows_a_withdrawn_secret_to_every_region_and_undoes_no_acceptance() {
     let mut lost = with_equal_secrets();
-    lost.does(&a(), ControlBody::RaiseFormat(FormatLevel::STABLE));
     lost.does(&a(), secrets(&[4, 2], Some(8)));
     let record = lost.state.loss_record(&a()).unwrap();
 
@@ -128,7 +126,6 @@ fn a_record_is_bounded_and_has_only_text() {
     for record in
         [naming("\x1b[2J"), naming(&"n".repeat(257)), files(FileKind::RootKey, 2), files(FileKind::Principals, 17)]
     {
-        assert_eq!(restored(&record).level(), FormatLevel::STABLE);
         log.refuses(&a(), restored(&record), Refusal::Malformed);
     }
 

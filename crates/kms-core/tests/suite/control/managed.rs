@@ -14,15 +14,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 fn new_cluster() -> Log {
-    let mut log = Log::with_key(true);
-    log.changes(IdentityBody::Begin(FormatLevel::COPIES));
+    let mut log = Log::with_key_at(FormatLevel::FIRST, true);
+    log.changes(IdentityBody::Begin(FormatLevel::LATEST));
     log
 }
 
 fn upgraded_cluster() -> Log {
-    let mut log = Log::with_key(true);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
-    log
+    Log::with_key(true)
 }
 
 pub(super) fn create(who: &str) -> IdentityBody {
@@ -99,15 +97,14 @@ impl Log {
 #[test]
 fn only_a_new_cluster_begins_with_the_iam_api() {
     let new = new_cluster();
-    assert_eq!((new.state.format_level(), new.state.identities().serves_iam()), (FormatLevel::COPIES, true));
+    assert_eq!((new.state.format_level(), new.state.identities().serves_iam()), (FormatLevel::LATEST, true));
     let mut upgraded = upgraded_cluster();
-    upgraded.changes(IdentityBody::Begin(FormatLevel::COPIES));
+    upgraded.changes(IdentityBody::Begin(FormatLevel::LATEST));
     assert!(!upgraded.state.identities().serves_iam());
     let switch = upgraded.guarded(DirectoryEdit::Put(IdentityChange::PutIamApi(true)));
-    assert_eq!(ControlBody::Identity(switch.clone()).level(), FormatLevel::COPIES);
     upgraded.changes(switch);
     assert!(upgraded.state.identities().serves_iam());
-    Log::with_key(false).declines(IdentityBody::Begin(FormatLevel::MEMBERS), Refusal::Malformed);
+    Log::with_key_at(FormatLevel::FIRST, false).declines(IdentityBody::Begin(FormatLevel::MEMBERS), Refusal::Malformed);
 }
 
 #[test]
@@ -140,10 +137,10 @@ fn an_edit_is_refused_if_the_journal_has_dropped_what_followed_its_state() {
 
 #[test]
 fn new_names_differ_by_more_than_letter_case_once_the_upgrade_is_finished() {
-    let mut log = Log::with_key(false);
+    let mut log = Log::with_key_at(FormatLevel::MEMBERS, false);
     log.changes(create("ada"));
     log.changes(create("ADA"));
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
     log.declines(create("Ada"), Refusal::PrincipalExists);
     let namesake = PrincipalEntry { id: name("Ada"), unique_id: "AIDA2".to_owned(), ..log.ada() };
     log.declines_edit(DirectoryEdit::Put(IdentityChange::PutPrincipal(Arc::new(namesake))), Refusal::PrincipalExists);
@@ -229,15 +226,11 @@ fn a_former_name_means_the_renamed_user_in_texts_of_its_time_also_after_a_restor
 }
 
 #[test]
-fn instance_profiles_need_the_latest_level_and_return_from_a_backup() {
+fn instance_profiles_return_from_a_backup() {
     let PolicyEntry { id, unique_id, path, created_at, tags, .. } = policy("web", "AIPA1");
     let profile = Arc::new(ProfileEntry { id, unique_id, path, created_at, role_id: Some("AROA1".to_owned()), tags });
     let put = DirectoryEdit::Put(IdentityChange::PutProfile(Arc::clone(&profile)));
     let [mut log, mut restored] = [new_cluster(), new_cluster()];
-    assert_eq!(ControlBody::Identity(log.guarded(put.clone())).level(), FormatLevel::STAMPS);
-    for log in [&mut log, &mut restored] {
-        log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
-    }
     log.edits(put);
     restored.restore(&SharedBackup::of(&log.state), 100);
     assert_eq!(restored.state.identities().profile(&profile.id), Some(&profile));

@@ -22,8 +22,11 @@ fn node(node_id: u64, region: RegionName) -> NewMember {
 
 /// Returns a cluster of the members 1 in `a()` and 2 in `b()`, with a key that both hold.
 fn log() -> Log {
-    let mut log = Log::with_key(true);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::MEMBERS));
+    log_at(FormatLevel::LATEST)
+}
+
+fn log_at(level: FormatLevel) -> Log {
+    let mut log = Log::with_key_at(level, true);
     log.does(&a(), change(MembershipBody::Record(vec![node(1, a()), node(2, b())])));
     log
 }
@@ -91,12 +94,13 @@ fn keys_that_only_a_leaving_region_holds_are_given_up_and_no_others() {
     let give_up = |node_id| change(MembershipBody::GiveUpKeys { node_id, keys: BTreeSet::from([key()]) });
     log.refuses(&a(), give_up(9), Refusal::MemberNotFound);
     log.does(&b(), give_up(1));
-    assert!(log.state.key_set(&key()).is_some(), "another Region holds the key");
+    assert_eq!(log.state.key_set(&key()).unwrap().primary, b(), "another Region holds the key");
+
+    let mut log = self::log();
     log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
     log.does(&a(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys: BTreeSet::from([key()]) }));
     log.does(&b(), give_up(1));
-    assert!(log.state.key_set(&key()).is_none());
-    assert!(log.state.history(&key()).is_some_and(|history| history.deleted.is_some()));
+    assert_eq!((log.state.key_set(&key()), log.state.key_end(&key())), (None, Some(KeyEnd::GivenUp)));
 }
 
 #[test]
@@ -118,7 +122,6 @@ fn a_region_that_had_left_returns_with_a_new_node() {
 #[test]
 fn the_last_region_that_holds_keys_stays() {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::MEMBERS));
     let witness = NewMember { witness: true, ..node(2, b()) };
     log.does(&a(), change(MembershipBody::Record(vec![node(1, a()), witness])));
     log.does(&a(), ControlBody::DeleteKeySet { key_id: key() });
@@ -224,7 +227,6 @@ fn destroyed_single_region_keys_are_on_record() {
 
     let (reported_at, later) = (recorded[0].at, recorded[0].at.plus(std::time::Duration::from_secs(1)));
     assert_eq!(log.state.destroyed_in(&a()), BTreeMap::new());
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
     let withdrawal = |reported_at| ControlBody::Recovery(RecoveryBody::WithdrawDestruction { key_id, reported_at });
     log.does(&a(), withdrawal(reported_at));
     log.does(&b(), withdrawal(later));
@@ -237,8 +239,6 @@ fn destroyed_single_region_keys_are_on_record() {
 fn a_destruction_is_on_record_with_the_time_of_its_tombstone() {
     let (mut log, key_id) = (log(), KeyId::single_region([7; 16]));
     let report = |key_id, at| ControlBody::Recovery(RecoveryBody::ReportDestructions([(key_id, super::at(at))].into()));
-    assert_eq!(report(key_id, 3).level(), FormatLevel::STAMPS);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
     log.does(&b(), report(key_id, 3));
     log.does(&b(), report(key_id, 2));
     assert_eq!(log.state.destroyed_in(&b()), BTreeMap::from([(key_id, super::at(3))]));
@@ -247,8 +247,7 @@ fn a_destruction_is_on_record_with_the_time_of_its_tombstone() {
 
 /// Returns a log in which the only Region of the key was given up, and the key set with which it can return to `b()`.
 fn given_up(level: FormatLevel) -> (Log, ControlBody) {
-    let mut log = log();
-    log.does(&a(), ControlBody::RaiseFormat(level));
+    let mut log = log_at(level);
     let mut set = KeySet::clone(log.state.key_set(&key()).unwrap());
     log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: set.holders[&b()].added_at });
     log.does(&b(), change(MembershipBody::GiveUpKeys { node_id: 1, keys: BTreeSet::from([key()]) }));
@@ -259,7 +258,7 @@ fn given_up(level: FormatLevel) -> (Log, ControlBody) {
 
 #[test]
 fn a_key_that_was_given_up_is_not_deleted_and_returns() {
-    let (mut log, restore) = given_up(FormatLevel::COPIES);
+    let (mut log, restore) = given_up(FormatLevel::LATEST);
     let history = log.state.history(&key()).unwrap();
     assert_eq!((history.deleted, log.state.key_end(&key())), (None, Some(KeyEnd::GivenUp)));
     log.does(&b(), restore);
@@ -273,7 +272,7 @@ fn a_key_that_an_earlier_version_gave_up_returns_after_the_upgrade() {
     let deleted = log.state.history(&key()).unwrap().deleted.unwrap();
     assert_eq!(log.state.key_end(&key()), Some(KeyEnd::GivenUp), "the journal has the command");
     log.refuses(&b(), restore.clone(), Refusal::KeyWasDestroyed);
-    log.does(&b(), ControlBody::RaiseFormat(FormatLevel::COPIES));
+    log.does(&b(), ControlBody::RaiseFormat(FormatLevel::LATEST));
 
     log.state.absorb(&ControlChange::DeleteJournal(deleted.index));
     assert_eq!(log.state.key_end(&key()), Some(KeyEnd::Deleted), "the Region has never left");
@@ -285,10 +284,11 @@ fn a_key_that_an_earlier_version_gave_up_returns_after_the_upgrade() {
 #[test]
 fn a_region_cannot_make_itself_a_holder_of_a_key_that_never_left_the_cluster() {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
     let mut versions = log.state.key_set(&key()).unwrap().materials.clone();
     versions[0].material_id = kms_types::KeyMaterialId::from_bytes([99; 32]);
-    for (joins, versions) in [(Some(KeptProperties::default()), Vec::new()), (None, versions)] {
+    for (joins, versions, refusal) in
+        [(Some(KeptProperties::default()), Vec::new(), Refusal::NoReplica), (None, versions, Refusal::NotConfirmed)]
+    {
         let body = RestoreMaterial {
             key_id: key(),
             versions,
@@ -298,7 +298,7 @@ fn a_region_cannot_make_itself_a_holder_of_a_key_that_never_left_the_cluster() {
             rotation: None,
             on_behalf_of: None,
         };
-        log.refuses(&b(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))), Refusal::NoReplica);
+        log.refuses(&b(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))), refusal);
     }
 }
 
@@ -306,8 +306,8 @@ fn a_region_cannot_make_itself_a_holder_of_a_key_that_never_left_the_cluster() {
 fn a_region_that_left_with_the_last_usable_copy_may_join_the_key_again() {
     for awaits_deletion in [false, true] {
         let mut log = log();
-        log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
-        let (added_at, kept) = (log.added_at(&a()), KeptProperties { awaits_deletion, ..KeptProperties::default() });
+        let kept = KeptProperties { awaits_deletion, stamps: Some(Default::default()), ..KeptProperties::default() };
+        let added_at = log.added_at(&a());
         log.does(&a(), ControlBody::Recovery(RecoveryBody::KeepProperties { key_id: key(), added_at, kept }));
         log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
         log.does(&a(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys: BTreeSet::from([key()]) }));
@@ -321,7 +321,6 @@ fn a_region_that_left_with_the_last_usable_copy_may_join_the_key_again() {
 #[test]
 fn a_member_withdraws_access_also_without_its_registration() {
     let mut log = log();
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
     log.changes(super::managed::create("ada"));
     let deletion = ControlBody::Identity(IdentityBody::DeletePrincipal { id: name("ada") });
     log.refuses(&c(), deletion.clone(), Refusal::RegionUnknown);

@@ -1,25 +1,17 @@
 //! Whom names of principals mean, for every order of events.
 
+use super::Log;
 use super::directory::name;
-use super::{Log, a, b, create};
+use kms_core::control::FormatLevel;
 use kms_core::control::identity::{
     CreatePrincipal, CreateRole, IdentityBody, IdentityState, Meant, NameId, RoleChange, RoleEntry,
 };
-use kms_core::control::{
-    AddReplica, ControlBody, CreateKeySet, FormatLevel, InitialProperties, KeptProperties, RecoveryBody,
-};
-use kms_types::{IamPath, KeySpec, NameEpoch, PrincipalId, RoleId};
+use kms_types::{IamPath, NameEpoch, PrincipalId, RoleId};
 use std::collections::BTreeMap;
 
 const ZOE: &str = "arn:aws:iam::111122223333:user/zoe";
 const OPS: &str = "arn:aws:iam::111122223333:role/ops";
 const SESSION: &str = "arn:aws:sts::111122223333:assumed-role/ops/night";
-
-fn directory(level: FormatLevel) -> Log {
-    let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(level));
-    log
-}
 
 fn user(path: &str, unique_id: &str) -> IdentityBody {
     IdentityBody::CreatePrincipal(Box::new(CreatePrincipal {
@@ -79,7 +71,7 @@ fn events(mut number: u32) -> impl Iterator<Item = Event> {
 /// Events that can't happen are skipped.
 #[test]
 fn a_name_means_who_had_it_when_the_text_was_written_or_else_who_got_it_first() {
-    let start = directory(FormatLevel::IDENTITIES);
+    let start = Log::with_key(false);
     for number in 0..3_u32.pow(7) {
         let mut log = Log { state: start.state.clone(), now: start.now };
         let (mut present, mut created) = (None, 0);
@@ -123,7 +115,7 @@ fn a_name_means_who_had_it_when_the_text_was_written_or_else_who_got_it_first() 
 
 #[test]
 fn the_path_belongs_to_the_name_but_not_in_arns_of_sessions() {
-    let mut log = directory(FormatLevel::IDENTITIES);
+    let mut log = Log::with_key(false);
     log.changes(role("/", "AROA1"));
     log.changes(IdentityBody::DeleteRole { id: ops() });
     log.changes(role("/team/", "AROA2"));
@@ -143,7 +135,7 @@ fn the_path_belongs_to_the_name_but_not_in_arns_of_sessions() {
 
 #[test]
 fn users_and_roles_have_names_of_their_own_and_others_are_not_in_the_directory() {
-    let mut log = directory(FormatLevel::IDENTITIES);
+    let mut log = Log::with_key(false);
     log.changes(user("/", "AIDA1"));
     log.changes(IdentityBody::DeletePrincipal { id: name("zoe") });
     let directory = log.state.identities();
@@ -164,7 +156,7 @@ fn users_and_roles_have_names_of_their_own_and_others_are_not_in_the_directory()
 
 #[test]
 fn a_trust_policy_gets_a_new_epoch_only_when_it_is_written() {
-    let mut log = directory(FormatLevel::IDENTITIES);
+    let mut log = Log::with_key(false);
     log.changes(role("/", "AROA1"));
     log.changes(user("/", "AIDA1"));
     log.changes(IdentityBody::DeletePrincipal { id: name("zoe") });
@@ -179,35 +171,10 @@ fn a_trust_policy_gets_a_new_epoch_only_when_it_is_written() {
 /// Members of earlier versions could not read the line.
 #[test]
 fn a_deleted_principal_leaves_no_line_before_every_member_reads_it() {
-    let mut log = directory(FormatLevel::RECOVERY);
+    let mut log = Log::with_key_at(FormatLevel::RECOVERY, false);
     log.changes(user("/", "AIDA1"));
     log.changes(IdentityBody::DeletePrincipal { id: name("zoe") });
     log.changes(role("/", "AROA1"));
     log.changes(IdentityBody::DeleteRole { id: ops() });
-    assert_eq!(*log.state.identities(), *directory(FormatLevel::RECOVERY).state.identities());
-}
-
-#[test]
-fn properties_with_an_epoch_are_proposed_only_when_every_member_reads_them() {
-    let at = |epoch| InitialProperties { policy_names: NameEpoch(epoch), ..InitialProperties::default() };
-    let bodies = |initial: InitialProperties| {
-        let ControlBody::CreateKeySet(set) = create(KeySpec::SymmetricDefault) else { unreachable!() };
-        let (key_id, boxes, primary_tags) = (set.key_id, BTreeMap::new(), BTreeMap::new());
-        let kept = KeptProperties { properties: initial.clone(), enabled: true, awaits_deletion: false, stamps: None };
-        [
-            ControlBody::CreateKeySet(CreateKeySet { initial: initial.clone(), ..set }),
-            ControlBody::AddReplica(AddReplica {
-                key_id,
-                expected_epoch: 1,
-                replica: b(),
-                boxes,
-                initial,
-                primary_tags,
-            }),
-            ControlBody::Recovery(RecoveryBody::KeepProperties { key_id, added_at: super::at(1), kept }),
-        ]
-        .map(|body| body.level())
-    };
-    assert_eq!(bodies(at(0)), [FormatLevel::FIRST, FormatLevel::FIRST, FormatLevel::RECOVERY]);
-    assert_eq!(bodies(at(7)), [FormatLevel::IDENTITIES; 3]);
+    assert_eq!(*log.state.identities(), *Log::with_key_at(FormatLevel::RECOVERY, false).state.identities());
 }

@@ -1,7 +1,7 @@
 //! Named operators and revocations.
 
 use super::*;
-use kms_core::control::{FormatLevel, OperatorBody};
+use kms_core::control::OperatorBody;
 use kms_types::{OperatorName, Rights};
 
 pub(super) fn create(name: &str, rights: Rights) -> ControlBody {
@@ -13,9 +13,7 @@ pub(super) fn revoke(name: &str) -> ControlBody {
 }
 
 fn log() -> Log {
-    let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
-    log
+    Log::with_key(false)
 }
 
 #[test]

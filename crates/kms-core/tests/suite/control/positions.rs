@@ -1,7 +1,7 @@
 //! How far a Region's own changes go.
 
 use super::*;
-use kms_core::control::{FormatLevel, Position, Positions, RecoveryBody, ReportPositions};
+use kms_core::control::{Position, Positions, RecoveryBody, ReportPositions};
 
 fn own(changes: impl IntoIterator<Item = (u64, u64)>) -> Positions {
     let mut own = Positions::default();
@@ -28,7 +28,6 @@ fn a_position_only_advances_and_an_idle_region_reports_nothing() {
     }
     let late = ReportPositions { reached: own([(7, 3)]).0, ..ReportPositions::default() };
     assert_eq!(recorded.after(&late), recorded);
-    assert_eq!(ControlBody::Recovery(RecoveryBody::ReportPositions(late)).level(), FormatLevel::EVIDENCE);
 }
 
 #[test]

@@ -20,9 +20,8 @@ fn node(node_id: u64, region: RegionName) -> NewMember {
 
 /// Returns a cluster of the members 1 in `a()`, 2 in `b()` and the witness 3.
 fn cluster(level: FormatLevel, has_replica: bool) -> Log {
-    let mut log = Log::with_key(has_replica);
+    let mut log = Log::with_key_at(level, has_replica);
     log.does(&witness(), register(b"", RegionRole::Witness));
-    log.does(&a(), ControlBody::RaiseFormat(level));
     let founders = vec![node(1, a()), node(2, b()), node(3, witness())];
     log.does(&witness(), ControlBody::Membership(MembershipBody::Record(founders)));
     log
@@ -65,7 +64,7 @@ fn operators_commands() -> Vec<ControlBody> {
 #[test]
 fn a_witness_cannot_make_an_operators_change_once_the_upgrade_is_finished() {
     for body in operators_commands() {
-        let mut log = cluster(FormatLevel::STAMPS, true);
+        let mut log = cluster(FormatLevel::LATEST, true);
         log.refuses(&witness(), body.clone(), Refusal::Witness);
         log.does(&b(), body.clone());
         cluster(FormatLevel::COPIES, true).does(&witness(), body);
@@ -75,7 +74,6 @@ fn a_witness_cannot_make_an_operators_change_once_the_upgrade_is_finished() {
 #[test]
 fn a_witness_that_has_not_registered_cannot_register_as_a_region_with_keys() {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
     log.does(&a(), ControlBody::Membership(MembershipBody::Record(vec![node(1, a()), node(3, witness())])));
     log.refuses(&witness(), register(b"key", RegionRole::Full), Refusal::Witness);
     log.does(&witness(), register(b"", RegionRole::Witness));
@@ -83,13 +81,13 @@ fn a_witness_that_has_not_registered_cannot_register_as_a_region_with_keys() {
 
 #[test]
 fn a_witness_ends_a_removal_as_the_leader_and_rebuilds_a_cluster_that_only_it_survived() {
-    let mut log = cluster(FormatLevel::STAMPS, true);
+    let mut log = cluster(FormatLevel::LATEST, true);
     let change = ControlBody::Membership;
     log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
     log.does(&witness(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys: BTreeSet::from([key()]) }));
     log.does(&witness(), change(MembershipBody::FinishRemoval { node_id: 2 }));
 
-    let mut log = cluster(FormatLevel::STAMPS, true);
+    let mut log = cluster(FormatLevel::LATEST, true);
     for body in [declare_lost(&[1, 2]), new_operator(), replace(1, node(4, a())), replace(2, node(5, b()))] {
         log.does(&witness(), body);
     }
@@ -98,7 +96,7 @@ fn a_witness_ends_a_removal_as_the_leader_and_rebuilds_a_cluster_that_only_it_su
 
 /// Returns a cluster whose key has returned to `a()` from a backup, and the request with which `b()` joins it.
 fn restored() -> (Log, RestoreMaterial) {
-    let mut log = cluster(FormatLevel::STAMPS, false);
+    let mut log = cluster(FormatLevel::LATEST, false);
     let mut set = KeySet::clone(log.state.key_set(&key()).unwrap());
     set.holders.insert(a(), Holder::new(set.created_at, Default::default()));
     log.does(&a(), ControlBody::Membership(MembershipBody::GiveUpKeys { node_id: 1, keys: BTreeSet::from([key()]) }));

@@ -1,7 +1,7 @@
 //! One command that reports many usable replicas.
 
 use super::{Log, a, at, create, key};
-use kms_core::control::{ControlBody, CreateKeySet, FormatLevel, HolderStatus, KEYS_PER_COMMAND_MAX, Refusal};
+use kms_core::control::{ControlBody, CreateKeySet, HolderStatus, KEYS_PER_COMMAND_MAX, Refusal};
 use kms_types::{KeyId, KeySpec, Timestamp};
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ fn numbered(number: usize) -> KeyId {
 /// Returns a cluster with this many new keys, none of which `a()` has reported, and what `a()` would report.
 fn with_new_keys(count: usize) -> (Log, BTreeMap<KeyId, Timestamp>) {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::EVIDENCE));
     let ControlBody::CreateKeySet(body) = create(KeySpec::SymmetricDefault) else { panic!("a creation") };
     let mut replicas = BTreeMap::new();
     for key_id in (0..count).map(numbered) {
@@ -37,7 +36,6 @@ fn one_report_of_many_replicas_leaves_the_same_keys_as_a_report_of_each() {
         assert_eq!(together.state.key_set(&key_id), singly.state.key_set(&key_id));
     }
     assert_eq!(effects, expected);
-    assert_eq!(ControlBody::ReplicasReady(replicas).level(), FormatLevel::EVIDENCE);
 }
 
 #[test]

@@ -10,9 +10,7 @@ use kms_core::reconcile::{Step, next_step, withdrawn_report};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn log() -> Log {
-    let mut log = Log::with_key(true);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::RECOVERY));
-    log
+    Log::with_key(true)
 }
 
 fn trust(key: &[u8]) -> ControlBody {
@@ -54,12 +52,12 @@ fn a_new_sealing_key_is_not_in_force_until_an_operator_confirms_it() {
 
 #[test]
 fn a_new_signing_key_is_not_in_force_until_an_operator_confirms_it() {
-    let mut log = log();
+    let mut log = Log::with_key_at(FormatLevel::RECOVERY, true);
     log.does(&b(), register_both(&[1], b"first"));
     log.does(&b(), register_both(&[1], b"second"));
     let line = |log: &Log| log.state.region(&b()).unwrap().clone();
-    assert_eq!(line(&log).signing_public_key, b"second", "as long as a member may run an earlier version");
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::SIGNING_KEYS));
+    assert_eq!(line(&log).signing_public_key, b"second", "in an entry of an earlier version");
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
 
     let before = line(&log);
     log.does(&b(), register_both(&[1], b"forged"));
@@ -133,9 +131,8 @@ fn unopened_boxes_are_sealed_again_only_for_the_key_in_force() {
 #[test]
 fn a_repeated_report_leaves_a_new_box_alone() {
     let mut log = log();
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::EVIDENCE));
     let set = log.state.key_set(&key()).unwrap();
-    let report = set.report_unopened(&b(), BTreeSet::from([material(1)]), FormatLevel::EVIDENCE).unwrap();
+    let report = set.report_unopened(&b(), BTreeSet::from([material(1)])).unwrap();
     log.does(&b(), report.clone());
     let (registered_at, new) =
         (log.state.region(&b()).unwrap().registered_at, SealedBox { bytes: vec![9; 9], ..sealed() });
@@ -166,7 +163,6 @@ fn a_region_withdraws_the_report_of_a_box_that_opens() {
 #[test]
 fn a_region_whose_signing_key_awaits_confirmation_can_report_unopened_boxes() {
     let mut log = log();
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::SIGNING_KEYS));
     log.does(&b(), register_both(&[1], b"first"));
     log.does(&b(), register_both(&[1], b"second"));
     assert!(log.state.region(&b()).unwrap().recovery.unconfirmed.is_some());
@@ -181,11 +177,11 @@ fn a_region_whose_signing_key_awaits_confirmation_can_report_unopened_boxes() {
 #[test]
 fn the_properties_of_a_replica_are_stored_once_it_is_ready() {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::RECOVERY));
     log.replicate();
     log.report_ready(&b());
     let holder = &log.state.key_set(&key()).unwrap().holders[&b()];
     assert_eq!(holder.status, HolderStatus::Ready);
-    assert_eq!(holder.kept, Some(KeptProperties { enabled: true, ..KeptProperties::default() }));
+    let kept = KeptProperties { stamps: None, ..holder.kept.clone().unwrap() };
+    assert_eq!(kept, KeptProperties { enabled: true, ..KeptProperties::default() });
     assert_eq!(next_step(&b(), log.state.key_set(&key()).map(AsRef::as_ref), None), Some(Step::CreateResource));
 }

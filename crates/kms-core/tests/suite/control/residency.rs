@@ -52,10 +52,10 @@ fn malformed_rules_are_refused() {
 #[test]
 fn rule_names_have_any_script_once_every_member_accepts_it() {
     let named = |name: &str| vec![ResidencyRule { name: name.to_owned(), ..rule(&[a(), b()]) }];
-    let mut log = Log::with_key(false);
+    let mut log = Log::with_key_at(FormatLevel::RECOVERY, false);
     log.refuses(&a(), put(0, named("données"), &[]), Refusal::Malformed);
     log.does(&a(), put(0, named("data"), &[]));
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::NAMES));
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
     let longest = "顧".repeat(128);
     let names =
         ["données", "Gehälter – Zürich", "клиенты", "العملاء", "לקוחות", "顧客データ", "ग्राहक", "EU 🇪🇺", &longest];
@@ -126,15 +126,14 @@ fn a_full_history_drops_and_counts_only_ended_holdings() {
 
 /// Returns a log with a rule by tag that allows only `a()`. The primary got the tag while it was cut off.
 fn with_late_tag(level: FormatLevel) -> Log {
-    let mut log = Log::with_key(true);
-    log.does(&a(), ControlBody::RaiseFormat(level));
+    let mut log = Log::with_key_at(level, true);
     let tag = ("data".to_owned(), "home".to_owned());
     log.does(&a(), put(0, vec![ResidencyRule { tag: Some(tag.clone()), ..rule(&[a()]) }], &[]));
     let kept = KeptProperties {
         awaits_deletion: false,
         properties: InitialProperties { tags: [tag].into(), ..Default::default() },
         enabled: true,
-        stamps: None,
+        stamps: (level >= FormatLevel::STAMPS).then(Default::default),
     };
     let added_at = log.added_at(&a());
     log.does(&a(), ControlBody::Recovery(RecoveryBody::KeepProperties { key_id: key(), added_at, kept }));
@@ -184,16 +183,11 @@ fn add_replica(log: &Log, tags: &[(&str, &str)]) -> ControlBody {
     })
 }
 
-fn at_level(level: FormatLevel, replica: bool) -> Log {
-    let mut log = Log::with_key(replica);
-    log.does(&a(), ControlBody::RaiseFormat(level));
-    log
-}
-
 #[test]
 fn a_new_replicas_tag_must_not_forbid_a_present_holder_once_the_upgrade_is_finished() {
     let rules = vec![ResidencyRule { tag: Some(("data".to_owned(), "b".to_owned())), ..rule(&[b()]) }];
-    let (mut earlier, mut log) = (at_level(FormatLevel::STAMPS, false), at_level(FormatLevel::EVIDENCE, false));
+    let (mut earlier, mut log) =
+        (Log::with_key_at(FormatLevel::STAMPS, false), Log::with_key_at(FormatLevel::LATEST, false));
     earlier.does(&a(), put(0, rules.clone(), &[]));
     earlier.does(&a(), add_replica(&earlier, &[("data", "b")]));
     log.does(&a(), put(0, rules, &[]));
@@ -203,8 +197,12 @@ fn a_new_replicas_tag_must_not_forbid_a_present_holder_once_the_upgrade_is_finis
 
 #[test]
 fn an_exception_is_for_one_rule_and_ends_with_its_replica() {
-    at_level(FormatLevel::STAMPS, true).refuses(&a(), put_with_exception(vec![rule(&[a()])]), Refusal::Malformed);
-    let mut log = at_level(FormatLevel::EVIDENCE, true);
+    Log::with_key_at(FormatLevel::STAMPS, true).refuses(
+        &a(),
+        put_with_exception(vec![rule(&[a()])]),
+        Refusal::Malformed,
+    );
+    let mut log = Log::with_key_at(FormatLevel::LATEST, true);
     let both = vec![rule(&[a()]), ResidencyRule { name: "second".to_owned(), ..rule(&[a()]) }];
     log.refuses(&a(), put_with_exception(both), Refusal::ResidencyForbidden { rule: "second".to_owned() });
     log.does(&a(), put_with_exception(vec![rule(&[a()])]));
@@ -215,18 +213,18 @@ fn an_exception_is_for_one_rule_and_ends_with_its_replica() {
 
 #[test]
 fn a_new_replica_cannot_use_the_exception_that_an_earlier_version_has_left() {
-    let mut log = at_level(FormatLevel::STAMPS, true);
+    let mut log = Log::with_key_at(FormatLevel::STAMPS, true);
     log.does(&a(), put(0, vec![rule(&[a()])], &[b()]));
     log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: log.added_at(&b()) });
     assert_eq!(log.state.residency().unwrap().accepted.len(), 1);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::EVIDENCE));
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
     log.refuses(&a(), add_replica(&log, &[]), forbidden());
 }
 
 #[test]
 fn a_forbidden_holder_installs_material_only_if_no_allowed_holder_has_it() {
     let install = Step::Install { materials: vec![material(1)], complete: true };
-    let mut log = with_late_tag(FormatLevel::EVIDENCE);
+    let mut log = with_late_tag(FormatLevel::LATEST);
     assert!(forbidden_step(&b(), &log.state, None, &key(), &install).is_some());
     let (added_at, materials) = (log.added_at(&a()), [material(1)].into());
     log.does(

@@ -83,7 +83,7 @@ fn a_role_has_policies_and_a_boundary_like_a_user() {
     for n in 0..10 {
         log.changes(change("ops", policy(n, "{}")));
     }
-    log.declines(change("ops", policy(10, "{}")), Refusal::IdentityLimit);
+    log.declines(change("ops", policy(10, &"x".repeat(262_145))), Refusal::IdentityLimit);
     let boundary = |text: Option<&str>| RoleChange::Principal(PrincipalChange::Boundary(text.map(str::to_owned)));
     log.declines(change("ops", boundary(None)), Refusal::PolicyNotFound);
     log.changes(change("ops", boundary(Some("{ }"))));
@@ -98,7 +98,7 @@ fn a_role_always_has_a_trust_policy() {
     log.declines(create(CreateRole { trust: String::new(), ..role("ops") }), Refusal::IdentityLimit);
     log.changes(create(role("ops")));
     log.declines(change("ops", RoleChange::Trust(String::new())), Refusal::IdentityLimit);
-    log.declines(change("ops", RoleChange::Trust("x".repeat(40_000))), Refusal::IdentityLimit);
+    log.declines(change("ops", RoleChange::Trust("x".repeat(262_145))), Refusal::IdentityLimit);
     log.changes(change("ops", RoleChange::Trust("{ }".to_owned())));
     assert_eq!(log.state.identities().role(&id("ops")).unwrap().trust, "{ }");
 }

@@ -3,7 +3,7 @@
 use super::directory::{c, name, register};
 use super::{Log, a, at, b};
 use kms_core::control::identity::{CreateRole, IdentityBody, IdentityChange, RecipientBoxes, Switched};
-use kms_core::control::{ControlBody, FormatLevel, Refusal, RegionRole};
+use kms_core::control::{Refusal, RegionRole};
 use kms_core::recovery::backup::SharedBackup;
 use kms_types::{IamPath, PrincipalId, RegionName, RoleId};
 use std::collections::BTreeMap;
@@ -58,8 +58,9 @@ fn a_session_key_is_sealed_to_exactly_the_regions_that_serve_requests() {
 }
 
 #[test]
-fn a_key_stays_until_thirteen_hours_after_its_successor() {
-    let mut log = Log::with_session_keys(2);
+fn at_the_floor_a_key_stays_until_thirteen_hours_after_its_successor() {
+    let mut log = Log::with_key_at(kms_core::control::FormatLevel::FLOOR, false);
+    (1..=2).for_each(|epoch| log.changes(create(epoch, log.boxes(&both()))));
     // Key 2 was created at the present time of the log.
     let second_at = log.now;
     log.now = second_at + 13 * HOUR_MS - 1;
@@ -75,7 +76,6 @@ fn a_key_stays_until_thirteen_hours_after_its_successor() {
 #[test]
 fn a_key_outlasts_the_longest_session_of_a_user() {
     let mut log = Log::with_key(false);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::SAFE_DEFAULTS));
     log.changes(create(1, log.boxes(&both())));
     log.changes(create(2, log.boxes(&both())));
 
@@ -115,11 +115,7 @@ fn ending_sessions_drops_every_older_key_at_once() {
 
 #[test]
 fn the_end_of_all_sessions_returns_to_a_control_log_that_has_gone_back() {
-    let earlier = || {
-        let mut log = Log::with_session_keys(1);
-        log.does(&a(), ControlBody::RaiseFormat(FormatLevel::SAFE_DEFAULTS));
-        log
-    };
+    let earlier = || Log::with_session_keys(1);
     let mut lost = earlier();
     lost.now += HOUR_MS;
     lost.changes(IdentityBody::CreateSessionKey { epoch: 2, boxes: lost.boxes(&both()), end_sessions: true });

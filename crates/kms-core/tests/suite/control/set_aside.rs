@@ -63,7 +63,7 @@ impl Site {
                 day,
                 default_policy,
             };
-            match place.next_task(&key()) {
+            match self.log.next_task(&place) {
                 None => return false,
                 Some(Task::SetAside(_)) => return true,
                 Some(Task::Wait) => return false,

@@ -10,7 +10,7 @@ use kms_core::recovery::restore::{LostChanges, SharedItem, keep_latest};
 use kms_types::{CertificateId, IamPath, Rights};
 
 fn cluster_at(level: FormatLevel) -> Log {
-    let mut log = Log::with_key(true);
+    let mut log = Log::with_key_at(FormatLevel::FIRST, true);
     log.changes(IdentityBody::Begin(level));
     log.changes(create("ada"));
     log.changes(create("bob"));
@@ -18,7 +18,7 @@ fn cluster_at(level: FormatLevel) -> Log {
 }
 
 fn two_histories() -> [Log; 2] {
-    [FormatLevel::STAMPS; 2].map(cluster_at)
+    [FormatLevel::LATEST; 2].map(cluster_at)
 }
 
 fn enable(who: &str, enabled: bool) -> IdentityBody {
@@ -87,25 +87,16 @@ fn revoked_certificates_return_to_every_cluster_that_may_trust_their_authority()
     assert_eq!((revoked.join(" "), list.revoked_serials.len()), ("operator pager".to_owned(), 1));
 
     let backup = SharedBackup::of(&late.state);
-    let mut in_place = cluster_at(FormatLevel::STAMPS);
+    let mut in_place = cluster_at(FormatLevel::LATEST);
     in_place.restore(&backup, 100);
     assert!(SharedBackup::of(&in_place.state).has_withdrawals_of(&backup));
 
-    let mut reinstalled = cluster_at(FormatLevel::STAMPS);
+    let mut reinstalled = cluster_at(FormatLevel::LATEST);
     let mut terms = super::managed::terms(100);
     terms.new_cluster = true;
     terms.has_other_authority = true;
     reinstalled.restore_on(terms, &backup);
     assert_eq!(reinstalled.state.operators(), Default::default());
-}
-
-#[test]
-fn backups_have_no_operators_while_version_0_2_must_read_them() {
-    let mut log = cluster_at(FormatLevel::COPIES);
-    log.does(&a(), operators::create("pager", Rights::Failover));
-    assert_eq!(SharedBackup::of(&log.state).operators, None);
-    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
-    assert_eq!(SharedBackup::of(&log.state).operators, Some(log.state.operators()));
 }
 
 #[test]
@@ -135,7 +126,7 @@ fn lost_and_continued(level: FormatLevel) -> [Log; 2] {
 
 #[test]
 fn a_later_change_hides_no_lost_one_from_a_late_region_or_in_a_folder() {
-    let [lost, mut image] = lost_and_continued(FormatLevel::STABLE);
+    let [lost, mut image] = lost_and_continued(FormatLevel::LATEST);
     let eve = [SharedItem::Principal(NameId::User(name("eve")))];
 
     let mut kept = Vec::new();
@@ -150,7 +141,7 @@ fn a_later_change_hides_no_lost_one_from_a_late_region_or_in_a_folder() {
 
 #[test]
 fn pauses_are_bounded_and_no_earlier_state_of_the_same_log_lies_inside_one() {
-    let mut log = cluster_at(FormatLevel::STABLE);
+    let mut log = cluster_at(FormatLevel::LATEST);
     let mut earlier = Vec::new();
     for round in 0..300 {
         earlier.push(log.state.clone());
@@ -170,7 +161,7 @@ fn pauses_are_bounded_and_no_earlier_state_of_the_same_log_lies_inside_one() {
 }
 
 #[test]
-fn the_directory_has_no_pauses_while_version_0_5_must_read_it() {
+fn entries_of_version_0_5_record_no_pauses() {
     let [_, image] = lost_and_continued(FormatLevel::APPLICATIONS);
     assert_eq!(pauses(&image), 0);
 }

@@ -55,11 +55,9 @@ fn control_at(level: FormatLevel) -> ControlState {
 pub(super) fn back_up(region: &Region, level: FormatLevel) -> Backup {
     let is_stamped = level >= FormatLevel::STAMPS;
     let removals = region.state.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
-    let source = Source {
-        lost_imports: Default::default(),
-        keys: KeyBackup::all(&crate::control::a(), &region.state, &control_at(level)),
-        removals: removals.collect(),
-    };
+    let keys = KeyBackup::all(&crate::control::a(), &region.state, &ControlState::default());
+    let keys = keys.into_iter().map(|key| KeyBackup { stamps: key.stamps.clone().filter(|_| is_stamped), ..key });
+    let source = Source { lost_imports: Default::default(), keys: keys.collect(), removals: removals.collect() };
     let origin = BackupOrigin { taken_at: at(region.now), store_since: at(0) };
     let terms = Terms::new(origin, if is_stamped { Stamping::Recorded } else { Stamping::Missed });
     Backup { level, terms: Terms { is_certain: false, ..terms }, source }
@@ -156,7 +154,7 @@ fn two_backups(level: FormatLevel) -> (Backup, Backup, Region) {
 /// Returns what callers see of a Region.
 pub(super) fn rows(region: &Region) -> Vec<KeyBackup> {
     let keys = KeyBackup::all(&crate::control::a(), &region.state, &ControlState::default());
-    keys.into_iter().map(|key| KeyBackup { set: None, ..key }).collect()
+    keys.into_iter().map(|key| KeyBackup { set: None, stamps: None, ..key }).collect()
 }
 
 #[test]

@@ -274,17 +274,6 @@ fn a_key_with_more_tags_than_the_limit_after_a_merge_accepts_new_values_but_no_n
 }
 
 #[test]
-fn only_one_import_waits_while_an_earlier_version_may_open_the_store() {
-    let [earlier, later] = two_pending_imports();
-    let mut both = earlier.clone();
-    both.merge(&later);
-    for (mut store, waiting) in [(earlier, 2), (later, 3), (Region::with_keys(0), 3)] {
-        restore(&mut store, &back_up(&both, FormatLevel::COPIES));
-        assert_eq!(versions(&store), [(1, false), (waiting, true)]);
-    }
-}
-
-#[test]
 fn the_store_that_an_earlier_version_has_written_last_decides_whichever_is_upgraded_first() {
     let mut later = Region::with_keys(1);
     later.state.absorb(&RegionalChange::PutGrant(grant(key(1), 1)));

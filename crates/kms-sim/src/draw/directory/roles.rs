@@ -11,7 +11,7 @@ const HOUR_MS: u64 = 3_600 * 1_000;
 
 /// Returns the time of a command about session token keys. The times are hours apart, so that keys expire within a log.
 pub(in crate::draw) fn hours_apart(number: u64) -> Timestamp {
-    Timestamp::from_millis(number * HOUR_MS)
+    Timestamp::from_millis(number * 3 * HOUR_MS)
 }
 
 impl Wish {

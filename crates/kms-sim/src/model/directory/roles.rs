@@ -6,8 +6,8 @@ use kms_core::control::identity::{IdentityBody, RoleChange};
 use kms_types::Timestamp;
 use std::collections::BTreeMap;
 
-/// Sessions last at most twelve hours. One more hour is for Regions that receive a new key late.
-const KEPT_MS: u64 = 13 * 3_600 * 1_000;
+/// Sessions last at most 36 hours. One more hour is for Regions that receive a new key late.
+const KEPT_MS: u64 = 37 * 3_600 * 1_000;
 
 /// One role.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -248,7 +248,8 @@ fn the_control_log_undoes_nothing_that_a_copy_has_merged_from_its_folder() {
 #[test]
 fn an_earlier_version_on_an_older_copy_does_not_replace_what_the_control_log_keeps() {
     let mut site = Site::new(Origin::AwsKms, FormatLevel::LATEST);
-    let kept = KeptProperties::of(site.record(key()), &Default::default(), FormatLevel::COPIES).unwrap();
+    let kept = KeptProperties::of(site.record(key()), &Default::default(), FormatLevel::LATEST).unwrap();
+    let kept = crate::control::earlier_versions::kept_at(FormatLevel::COPIES, kept);
     site.does(RegionalBody::DisableKey(key()));
     let outdated = RecoveryBody::KeepProperties { key_id: key(), added_at: site.record(key()).created_at, kept };
     site.log.does(&a(), ControlBody::Recovery(outdated));

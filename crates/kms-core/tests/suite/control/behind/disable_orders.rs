@@ -5,7 +5,7 @@ use kms_core::disable::{DisableOrder, Orders};
 use kms_core::recovery::merge::Cells;
 
 fn site() -> Site {
-    Site::new(Origin::AwsKms, FormatLevel::APPLICATIONS)
+    Site::new(Origin::AwsKms, FormatLevel::FLOOR)
 }
 
 impl Site {
@@ -109,7 +109,7 @@ fn a_scheduled_deletion_stays() {
 
 #[test]
 fn the_import_that_a_key_was_waiting_for_does_not_enable_it() {
-    let mut site = Site::new(Origin::External, FormatLevel::APPLICATIONS);
+    let mut site = Site::new(Origin::External, FormatLevel::FLOOR);
     site.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: None });
     site.order();
     site.settle();
@@ -150,7 +150,7 @@ fn orders_for_unknown_keys_and_from_the_wrong_regions_are_refused() {
     let mut log = site().log;
     let order = ControlBody::DisableEverywhere(key());
     let returned = ControlBody::Recovery(RecoveryBody::ReturnDisableOrder(key(), DisableOrder::from_bits(1)));
-    assert_eq!([order.level(), returned.level()], [FormatLevel::APPLICATIONS; 2]);
+    assert_eq!([order.level(), returned.level()], [FormatLevel::FLOOR; 2]);
     log.refuses(&a(), ControlBody::DisableEverywhere(single()), Refusal::KeyNotFound);
     log.refuses(&b(), returned, Refusal::NoReplica);
 

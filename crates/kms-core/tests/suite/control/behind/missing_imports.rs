@@ -33,7 +33,7 @@ impl Site {
     }
 
     pub(super) fn file(&self) -> Source {
-        let saved = KeyBackup::all(&a(), &self.state, &self.log.state).into_iter().find(|it| it.record.key_id == key());
+        let saved = self.log.back_up(&a(), &self.state).into_iter().find(|it| it.record.key_id == key());
         let origin = BackupOrigin { taken_at: at(self.log.now), store_since: self.store_since };
         (saved.unwrap(), Terms::new(origin, Stamping::Missed))
     }

@@ -5,7 +5,6 @@ use kms_core::control::{Position, ReportPositions};
 use kms_core::recovery::backup_folder::lacks_import;
 use kms_core::recovery::restore::{FolderMerge, Obstacle, Preference};
 use kms_core::regional::RegionalChange;
-use std::sync::Arc;
 
 pub(super) fn has_no_stamp(row: &RegionalChange) -> bool {
     !matches!(

@@ -54,7 +54,7 @@ impl Site {
     }
 
     pub(super) fn back_up(&self) -> KeyBackup {
-        KeyBackup::all(&self.region, &self.state, &self.log.state).remove(0)
+        self.log.back_up(&self.region, &self.state).remove(0)
     }
 
     pub(super) fn lose_disk(&mut self) {
@@ -413,12 +413,7 @@ fn a_region_replaces_its_boxes_for_a_former_sealing_key() {
     let mut site = Site::holding(a(), Origin::AwsKms);
     let report = |site: &Site, registered_at, opens| {
         let entry = RegionEntry { registered_at, ..RegionEntry::clone(site.log.state.region(&a()).unwrap()) };
-        outdated_boxes(
-            &entry,
-            (site.log.state.key_set(&key()).unwrap(), site.state.key(&key()).unwrap()),
-            FormatLevel::STAMPS,
-            |_, _| opens,
-        )
+        outdated_boxes(&entry, (site.log.state.key_set(&key()).unwrap(), site.state.key(&key()).unwrap()), |_, _| opens)
     };
     assert_eq!((report(&site, at(0), false), report(&site, at(u64::MAX), true)), (None, None));
     site.log.does(&a(), report(&site, at(u64::MAX), false).unwrap());

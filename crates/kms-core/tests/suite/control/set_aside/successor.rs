@@ -286,15 +286,12 @@ fn a_restore_that_only_adds_does_not_cost_a_successor_its_own_grants() {
 }
 
 #[test]
-fn a_successor_replaces_a_restored_deleted_replica_once_the_upgrade_is_finished() {
+fn a_successor_replaces_a_restored_deleted_replica() {
     let [mut former, successor] = both_set_aside(false);
     let [backup, later] = [&former, &successor].map(Site::back_up_as_holder);
     former.state = RegionalState::default();
-    former.log.state.absorb(&kms_core::control::ControlChange::PutFormatLevel(FormatLevel::STAMPS));
     former.restore(&backup);
 
-    assert!(former.restore_with(&later, 20, Consent::Given, Some(&Obstacle::Upgrade)).is_some());
-    former.log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
     former.gets_no_access_with(&later, ());
 }
 

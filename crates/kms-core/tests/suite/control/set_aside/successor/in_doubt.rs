@@ -1,8 +1,9 @@
 //! Data from below format level 9 does not show whether two resources are one replica.
 
 use super::*;
+use crate::control::earlier_versions::kept_at;
 use Past::{Ageless, Awaited, RestoredAt, Unstamped};
-use kms_core::control::ControlChange;
+use kms_core::control::{ControlChange, KeySet};
 use kms_core::recovery::behind::Baseline;
 use kms_core::recovery::restore::Batch;
 use kms_core::regional::{Lifecycle, RegionalChange};
@@ -64,11 +65,31 @@ impl Site {
     }
 
     /// Returns an empty Region in a cluster that has the key, and awaits the Region's backup.
-    fn awaited(level: FormatLevel) -> Self {
+    fn awaited() -> Self {
         let [mut site, _] = both_set_aside(false);
         site.state = RegionalState::default();
-        site.set_level(level);
         site
+    }
+
+    /// Returns such a Region after the version of a level has restored a backup, and the upgrade is finished.
+    fn restored_at(level: FormatLevel, backup: &KeyBackup) -> Self {
+        let mut site = Self::awaited();
+        site.restore(backup);
+        site.drop_what_is_later_than(level);
+        site
+    }
+
+    fn drop_what_is_later_than(&mut self, level: FormatLevel) {
+        if level >= FormatLevel::EVIDENCE {
+            return;
+        }
+        let stamps = self.state.stamps(self.state.key(&key()).unwrap()).into_owned();
+        self.state.absorb(&RegionalChange::PutStamps(key(), KeyStamps { lineage: None, ..stamps }.into()));
+
+        let mut set = KeySet::clone(self.log.state.key_set(&key()).unwrap());
+        let holder = set.holders.get_mut(&self.region).unwrap();
+        holder.kept = holder.kept.take().map(|kept| kept_at(level, kept));
+        self.log.state.absorb(&ControlChange::PutKeySet(set.into()));
     }
 
     fn set_level(&mut self, level: FormatLevel) {
@@ -120,14 +141,10 @@ fn for_all(others: &[&[Past]], check: impl Fn(&[Past], &[Past], FormatLevel) + s
 #[test]
 fn a_restored_successor_gets_no_access_from_any_backup_of_the_deleted_replica() {
     for_all(&SUCCESSORS, |former, later, level| {
-        let mut site = Site::awaited(level);
-        site.restore(&successor(later));
-        for level in [level, FormatLevel::LATEST] {
-            site.set_level(level);
-            site.restore_answering(&earlier(&[]), Has::Deleted);
-            site.restore_answering(&giver(former), Has::Deleted);
-            assert_eq!(site.access(), OF_SUCCESSOR);
-        }
+        let mut site = Site::restored_at(level, &successor(later));
+        site.restore_answering(&earlier(&[]), Has::Deleted);
+        site.restore_answering(&giver(former), Has::Deleted);
+        assert_eq!(site.access(), OF_SUCCESSOR);
         site.lose_disk();
         site.restore_answering(&giver(former), Has::Deleted);
         assert_eq!(site.access(), ("own", 0, 0, 0));
@@ -139,9 +156,7 @@ fn a_restored_successor_gets_no_access_from_any_backup_of_the_deleted_replica() 
 #[test]
 fn a_restored_deleted_replica_loses_its_access_to_a_backup_of_its_successor() {
     for_all(&SUCCESSORS, |former, later, level| {
-        let mut site = Site::awaited(level);
-        site.restore(&giver(former));
-        site.set_level(FormatLevel::LATEST);
+        let mut site = Site::restored_at(level, &giver(former));
         for (backup, has) in [(successor(later), Has::Successor), (giver(former), Has::Deleted)] {
             site.restore_answering(&backup, has);
             assert_eq!((site.access(), site.has_material()), (OF_SUCCESSOR, true));
@@ -152,8 +167,7 @@ fn a_restored_deleted_replica_loses_its_access_to_a_backup_of_its_successor() {
 #[test]
 fn an_older_copy_with_the_deleted_replica_gives_no_access_to_a_restored_successor() {
     for_all(&SUCCESSORS, |former, later, level| {
-        let mut site = Site::awaited(level);
-        site.restore(&successor(later));
+        let mut site = Site::restored_at(level, &successor(later));
         site.settle();
         let folder = site.back_up();
         site.put_back(&giver(former));
@@ -170,7 +184,7 @@ fn a_successor_gets_no_access_if_either_replica_is_set_aside() {
     for_all(&SUCCESSORS, |former, later, _| {
         let (former, later) = (giver(former), successor(later));
         for (stored, restored) in [(&former, &later), (&later, &former)] {
-            let mut site = Site::awaited(FormatLevel::LATEST);
+            let mut site = Site::awaited();
             site.put_back(stored);
             for backup in [restored, &former] {
                 site.restore_answering(backup, if *backup == later { Has::Successor } else { Has::Deleted });
@@ -198,10 +212,10 @@ fn folder(files: [&KeyBackup; 2]) -> Vec<KeyBackup> {
 
 #[test]
 fn a_folder_with_both_replicas_never_gives_the_access_of_the_deleted_one() {
-    for_all(&SUCCESSORS, |former, later, level| {
+    for_all(&SUCCESSORS, |former, later, _| {
         let (former, later) = (giver(former), successor(later));
         for files in [[&former, &later], [&later, &former]] {
-            let mut site = Site::awaited(level);
+            let mut site = Site::awaited();
             for key in folder(files) {
                 site.restore_answering(&key, Has::Deleted);
                 assert_eq!(site.access(), OF_SUCCESSOR);
@@ -213,12 +227,10 @@ fn a_folder_with_both_replicas_never_gives_the_access_of_the_deleted_one() {
 #[test]
 fn one_replica_keeps_its_later_requests_in_any_order() {
     let pasts: [&[Past]; 4] = [&[], &[RestoredAt(100)], &[Unstamped(50)], &[Unstamped(50), RestoredAt(100)]];
-    for_all(&pasts, |later, first, level| {
-        // Such a restore records no beginning, so an earlier source can always be of a successor.
-        let stays_open = matches!(later, [Unstamped(_)]) && level < FormatLevel::EVIDENCE;
+    for_all(&pasts, |later, first, _| {
         let (first, later) = (earlier(first), giver(later));
         for order in [[&first, &later], [&later, &first]] {
-            let [mut files, mut merged, mut set_aside] = [level; 3].map(Site::awaited);
+            let [mut files, mut merged, mut set_aside] = [(); 3].map(|()| Site::awaited());
             for backup in order {
                 files.restore_answering(backup, Has::Same);
             }
@@ -230,8 +242,7 @@ fn one_replica_keeps_its_later_requests_in_any_order() {
             for (name, mut site) in [("files", files), ("folder", merged), ("set aside", set_aside)] {
                 assert_eq!(site.access(), OF_GIVER, "{name}");
                 for backup in order {
-                    let asks_again = site.restore_answering(backup, Has::Same);
-                    assert!(!asks_again || stays_open && *backup == first, "{name}");
+                    assert!(!site.restore_answering(backup, Has::Same), "{name}");
                 }
                 assert_eq!(site.access(), OF_GIVER, "{name}");
             }
@@ -242,10 +253,9 @@ fn one_replica_keeps_its_later_requests_in_any_order() {
 #[test]
 fn a_successor_that_lists_nothing_after_a_lost_disk_replaces_a_restored_deleted_replica() {
     for_all(&[&[], &[RestoredAt(100)]], |former, later, level| {
-        let mut lost = Site::awaited(level);
-        lost.restore(&successor(later));
+        let mut lost = Site::restored_at(level, &successor(later));
         lost.lose_disk();
-        let mut site = Site::awaited(FormatLevel::LATEST);
+        let mut site = Site::awaited();
         site.log.now = 400;
         site.restore(&giver(former));
         site.restore_answering(&lost.back_up(), Has::Successor);
@@ -255,7 +265,7 @@ fn a_successor_that_lists_nothing_after_a_lost_disk_replaces_a_restored_deleted_
 
 #[test]
 fn the_first_part_of_such_a_successor_revokes_all_grants_of_the_deleted_replica() {
-    let [mut lost, mut site] = [FormatLevel::LATEST; 2].map(Site::awaited);
+    let [mut lost, mut site] = [Site::awaited(), Site::awaited()];
     lost.restore(&successor(&[]));
     lost.lose_disk();
     lost.import_again();
@@ -272,11 +282,9 @@ fn a_restore_that_stops_after_the_first_part_of_a_successor_leaves_no_grant_of_t
         let mut first = KeyBackup { more: true, ..successor(later) };
         Arc::make_mut(&mut first.grants[0]).grant_id = kms_types::GrantId::from_bytes([0; 32]);
         let second = KeyBackup { part: 1, ..successor(later) };
-        let [mut restored, mut set_aside] = [level; 2].map(Site::awaited);
-        restored.restore(&giver(former));
+        let (restored, mut set_aside) = (Site::restored_at(level, &giver(former)), Site::awaited());
         set_aside.put_back(&giver(former));
         for mut site in [restored, set_aside] {
-            site.set_level(FormatLevel::LATEST);
             for (part, grants) in [(&first, 1), (&first, 1), (&second, 2), (&first, 2)] {
                 site.restore_answering(part, Has::Successor);
                 assert_eq!(site.access(), ("own", 0, 1, grants));
@@ -287,8 +295,7 @@ fn a_restore_that_stops_after_the_first_part_of_a_successor_leaves_no_grant_of_t
 
 #[test]
 fn an_older_copy_that_counts_as_deleted_stays_disabled_and_revokes_no_grant_of_the_restored_replica() {
-    let mut site = Site::awaited(FormatLevel::STAMPS);
-    site.restore(&earlier(&[Unstamped(50)]));
+    let mut site = Site::restored_at(FormatLevel::STAMPS, &earlier(&[Unstamped(50)]));
     let (folder, mut copy) = (site.back_up(), earlier(&[Unstamped(100)]));
     Arc::make_mut(&mut copy.record).lifecycle = Lifecycle::Disabled;
     site.put_back(&copy);
@@ -299,8 +306,8 @@ fn an_older_copy_that_counts_as_deleted_stays_disabled_and_revokes_no_grant_of_t
 
 #[test]
 fn a_later_source_that_looks_like_the_store_still_keeps_a_revoked_grant_out() {
-    let mut site = Site::awaited(FormatLevel::STAMPS);
-    for backup in [earlier(&[Unstamped(50)]), earlier(&[Unstamped(240)]), giver(&[Unstamped(220)])] {
+    let mut site = Site::restored_at(FormatLevel::STAMPS, &earlier(&[Unstamped(50)]));
+    for backup in [earlier(&[Unstamped(240)]), giver(&[Unstamped(220)])] {
         site.restore_answering(&backup, Has::Same);
     }
     assert_eq!(site.access(), ("former", 1, 1, 1));
@@ -314,7 +321,7 @@ fn a_backup_of_a_successor_that_was_recovered_without_stamps_outranks_the_delete
     for_all(&[&[], &[RestoredAt(100)]], |former, later, _| {
         let both = [giver(former), after(later, recovered.clone())];
         for order in [[0, 1], [1, 0]] {
-            let mut site = Site::awaited(FormatLevel::LATEST);
+            let mut site = Site::awaited();
             for at in order {
                 site.restore_answering(&both[at], [Has::Deleted, Has::Successor][at]);
             }
@@ -326,8 +333,7 @@ fn a_backup_of_a_successor_that_was_recovered_without_stamps_outranks_the_delete
 #[test]
 fn a_restored_replica_that_is_recovered_without_stamps_keeps_its_policy_and_asks_about_earlier_grants() {
     for (has, lists) in [(Has::Deleted, 0), (Has::Same, 2)] {
-        let mut site = Site::awaited(FormatLevel::COPIES);
-        site.restore_answering(&successor(&[Unstamped(50)]), has);
+        let mut site = Site::restored_at(FormatLevel::COPIES, &successor(&[Unstamped(50)]));
         site.lose_disk();
         assert!(site.restore_answering(&giver(&[Unstamped(220)]), has));
         assert_eq!(site.access(), ("own", 0, lists, lists));
@@ -342,7 +348,7 @@ fn no_answer_overrules_what_the_stamps_show() {
         (successor(&[]), deleted, OF_SUCCESSOR),
         (earlier(&[]), deleted, OF_GIVER),
     ] {
-        let mut site = Site { answer: Some(answer), ..Site::awaited(FormatLevel::LATEST) };
+        let mut site = Site { answer: Some(answer), ..Site::awaited() };
         site.restore(&first);
         site.restore(&giver(&[]));
         assert_eq!(site.access(), access);
@@ -371,6 +377,7 @@ fn a_successor_that_is_recovered_without_stamps_takes_only_its_own_backups() {
             }
             assert!(baseline.corrections(&site.state, &site.log.state, false).is_empty());
         }
+        site.set_level(FormatLevel::LATEST);
         for backup in deleted {
             site.restore(&backup);
             assert_eq!(site.access(), ("", 0, 0, 0), "{is_of_earlier_version}");
@@ -401,14 +408,13 @@ fn the_operator_decides_which_replica_is_the_new_one_if_the_deleted_one_looks_ne
         GIVERS.map(giver).into_iter().chain(restored_givers()).map(|it| (it, ageless_successor())).collect();
     pairs.extend(SUCCESSORS.into_iter().flat_map(|later| restored_givers().map(|it| (it, successor(later)))));
     let check = |[first, second]: [(&KeyBackup, Has); 2], level: Option<FormatLevel>| {
-        let mut site = Site::awaited(level.unwrap_or(FormatLevel::LATEST));
+        let mut site = Site::awaited();
         match level {
             // The sources of that level have no stamps.
-            Some(FormatLevel::COPIES) => drop(site.restore(&Unstamped(290).of(first.0.clone()))),
-            Some(_) => drop(site.restore(first.0)),
+            Some(level @ FormatLevel::COPIES) => site = Site::restored_at(level, &Unstamped(290).of(first.0.clone())),
+            Some(level) => site = Site::restored_at(level, first.0),
             None => site.put_back(first.0),
         }
-        site.set_level(FormatLevel::LATEST);
         for (backup, has) in [second, first, second] {
             site.restore_answering(backup, has);
             assert_eq!((site.access(), site.has_material()), (OF_SUCCESSOR, true));
@@ -432,15 +438,13 @@ fn the_operator_decides_which_replica_is_the_new_one_if_the_deleted_one_looks_ne
 }
 
 #[test]
-fn a_replacement_waits_for_the_upgrade_outlasts_earlier_backups_and_undoes_no_later_request() {
-    let (mut site, later) = (Site::awaited(FormatLevel::COPIES), successor(&[Unstamped(50)]));
-    site.restore(&giver(&[Unstamped(220)]));
+fn a_replacement_outlasts_earlier_backups_and_undoes_no_later_request() {
+    let mut site = Site::restored_at(FormatLevel::COPIES, &giver(&[Unstamped(220)]));
+    let later = successor(&[Unstamped(50)]);
     site.answer = Some(Answer::NewReplica(later.record.created_at));
-    assert_eq!(site.plan(&later, Consent::Given).report.obstacle, Some(Obstacle::Upgrade));
     site.log.now += 100;
     let before = Unstamped(site.log.now).of(site.back_up());
     site.acknowledge(RegionalBody::DisableKey(key()));
-    site.set_level(FormatLevel::LATEST);
     for backup in [&later, &before] {
         site.restore(backup);
         assert_eq!((site.access(), site.state.key(&key()).unwrap().state()), (OF_SUCCESSOR, KeyState::Disabled));
@@ -453,7 +457,7 @@ fn a_replacement_waits_for_the_upgrade_outlasts_earlier_backups_and_undoes_no_la
 
 #[test]
 fn an_answer_that_names_neither_replica_leaves_the_question_open() {
-    let mut site = Site { answer: Some(Answer::NewReplica(at(1))), ..Site::awaited(FormatLevel::LATEST) };
+    let mut site = Site { answer: Some(Answer::NewReplica(at(1))), ..Site::awaited() };
     site.restore(&ageless_successor());
     let Some(Obstacle::Kinship { stored, .. }) = site.plan(&giver(&[]), Consent::Given).report.obstacle else {
         panic!("the restore asks")
