@@ -16,9 +16,7 @@ pub struct ControlConfig {
     pub region: RegionName,
     /// This node's number. No other node may ever use it.
     pub node_id: u64,
-    /// The members, this node among them. They count until the control log names the members: for the founders until
-    /// its format has reached [`kms_core::control::FormatLevel::MEMBERS`], for a node that joins until it has caught
-    /// up.
+    /// The members, this node among them. They count until this node's control state names the members.
     pub members: Vec<Member>,
     /// Whether this node founds the cluster if it does not exist yet. True for exactly one member.
     pub bootstrap: bool,

@@ -24,6 +24,7 @@ mod ports;
 mod server;
 mod snapshot;
 mod state_machine;
+mod stored_level;
 mod tunnel;
 mod types;
 mod wire;
@@ -44,4 +45,5 @@ pub use ports::{
 };
 pub use snapshot::{SnapshotProgress, StoredSnapshot};
 pub use state_machine::{SnapshotBuilder, SnapshotData, StateMachine};
+pub use stored_level::level_to_migrate;
 pub use types::{CommandBytes, MemberNode, OutcomeBytes, Reply, TypeConfig};

@@ -9,7 +9,7 @@ use crate::tunnel;
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_types::{AccountId, KeyId, RegionName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -24,14 +24,29 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 18 * 1024 * 1024;
 /// The header with the caller's [`ProcessId`].
 const PROCESS_HEADER: &str = "meridian-process";
 
+/// Why a peer is refused whose version does not read the floor.
+pub(crate) const OUTDATED: &str = "a Region with a version before 0.6 cannot work with this one: stop it, and migrate its data \
+                                   directory (docs/earlier-versions.md)";
+
+/// Returns the answer to such a peer.
+pub(crate) fn outdated() -> Status {
+    Status::failed_precondition(OUTDATED)
+}
+
 /// Identifies one run of a node, so that the others can tell it from a clone of its machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ProcessId(pub(crate) u64);
 
 impl ProcessId {
-    /// Returns the process that has made a call; `None` for an earlier version.
-    pub(crate) fn of_caller<T>(request: &Request<T>) -> Option<Self> {
-        request.metadata().get(PROCESS_HEADER)?.to_str().ok()?.parse().ok().map(Self)
+    /// Lets a client name this process in its calls.
+    pub(crate) fn introduce(self, client: PeerClient) -> PeerClient {
+        client.with_header(PROCESS_HEADER, self.0.into())
+    }
+
+    /// Returns the process that has made a call. Only versions from below the floor name none.
+    pub(crate) fn of_caller<T>(request: &Request<T>) -> Result<Self, Status> {
+        let id = request.metadata().get(PROCESS_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+        id.map(Self).ok_or_else(outdated)
     }
 }
 
@@ -46,6 +61,8 @@ pub(crate) struct Links {
     links: Arc<Mutex<BTreeMap<u64, Link>>>,
     /// Relayed links that are used in place of broken direct ones.
     preferred: watch::Sender<BTreeMap<u64, Link>>,
+    /// The Regions whose last answer was that of a version from below the floor. They get only probes.
+    outdated: Arc<Mutex<BTreeSet<RegionName>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -104,12 +121,29 @@ impl Links {
             dialer: Arc::clone(dialer),
             links: Arc::default(),
             preferred: watch::Sender::default(),
+            outdated: Arc::default(),
         }
+    }
+
+    /// Records whether a member runs a version from below the floor, and ends the streams to one that does.
+    pub(crate) fn set_outdated(&self, member: &Member, is_outdated: bool) {
+        let mut outdated = self.outdated.lock().unwrap_or_else(PoisonError::into_inner);
+        if !is_outdated {
+            outdated.remove(&member.region);
+        } else if outdated.insert(member.region.clone())
+            && let Some(link) = self.links.lock().unwrap_or_else(PoisonError::into_inner).remove(&member.node_id)
+        {
+            link.replaced.cancel();
+        }
+    }
+
+    pub(crate) fn is_outdated(&self, region: &RegionName) -> bool {
+        self.outdated.lock().unwrap_or_else(PoisonError::into_inner).contains(region)
     }
 
     /// Returns the link to a node. Raft still calls a former member until its own membership no longer includes it.
     pub(crate) fn get(&self, node_id: u64) -> Option<Link> {
-        self.members.view().find(node_id).map(|member| self.to(member))
+        self.to(self.members.view().find(node_id)?)
     }
 
     /// Returns the direct link to a node, also while its calls are relayed.
@@ -158,7 +192,7 @@ impl Links {
 
     /// Returns the link to the other member that serves a Region.
     pub(crate) fn by_region(&self, region: &RegionName) -> Option<Link> {
-        self.members.peer_in(region).map(|member| self.to(&member))
+        self.to(&self.members.peer_in(region)?)
     }
 
     /// Returns the direct links to all other members.
@@ -172,9 +206,12 @@ impl Links {
         self.links.lock().unwrap_or_else(PoisonError::into_inner).retain(|node_id, _| members.get(*node_id).is_some());
     }
 
-    fn to(&self, member: &Member) -> Link {
+    fn to(&self, member: &Member) -> Option<Link> {
+        if self.is_outdated(&member.region) {
+            return None;
+        }
         let relayed = self.preferred.borrow().get(&member.node_id).cloned();
-        relayed.unwrap_or_else(|| self.direct_to(member))
+        relayed.or_else(|| Some(self.direct_to(member)))
     }
 
     /// Returns the direct link to a node, which need not be a known member.
@@ -242,7 +279,7 @@ impl Link {
     }
 
     fn introduce(&self, client: PeerClient) -> PeerClient {
-        self.founding.introduce(client).with_header(PROCESS_HEADER, self.own_process.0.into())
+        self.own_process.introduce(self.founding.introduce(client))
     }
 
     pub(crate) async fn probe(

@@ -279,7 +279,7 @@ fn log_id_row(store: &dyn Store, key: &[u8]) -> Result<Option<LogId>, ControlErr
     row.map(|bytes| decode::<pb::LogId>(&bytes).map(wire::log_id_from_pb)).transpose()
 }
 
-fn decode_entry(bytes: &[u8]) -> Result<Entry, ControlError> {
+pub(crate) fn decode_entry(bytes: &[u8]) -> Result<Entry, ControlError> {
     wire::entry_from_pb(decode(bytes)?).map_err(ControlError::row("log entry"))
 }
 

@@ -8,8 +8,9 @@
 
 use crate::ControlError;
 use crate::log_store::decode;
+use kms_core::control::FormatLevel;
 use kms_proto::peer::v1::StoreMarker;
-use kms_store::{Keyspace, Store};
+use kms_store::{Keyspace, Store, WriteBatch};
 use prost::Message;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -19,6 +20,9 @@ use std::time::UNIX_EPOCH;
 
 /// Row of [`Keyspace::Node`] with the [`StoreMarker`].
 const MARKER: &[u8] = b"raft/marker";
+/// Row beside it: the format level that the node read at that start (4 bytes, big endian), then a copy of the marker. Versions that
+/// do not know this row renew only the marker.
+const STARTED: &[u8] = b"raft/started";
 /// Start of the file's name.
 const PREFIX: &str = "store-marker-";
 /// Content of the file, for a person who finds it.
@@ -63,6 +67,16 @@ pub fn is_new_copy(directory: &Path, store: &dyn Store) -> Result<bool, ControlE
     Ok(examine(directory, store)? != Provenance::Original)
 }
 
+/// Returns whether the last node that has started on the store was of this version.
+pub(crate) fn is_of_this_version(store: &dyn Store) -> Result<bool, ControlError> {
+    let Some(marker) = store.get(Keyspace::Node, MARKER)? else { return Ok(false) };
+    Ok(store.get(Keyspace::Node, STARTED)? == Some(started_row(&marker)))
+}
+
+fn started_row(marker: &[u8]) -> Vec<u8> {
+    [&FormatLevel::LATEST.0.to_be_bytes(), marker].concat()
+}
+
 /// Replaces the marker by a new file, so that copies made before are recognised. On a full disk the old one stays.
 ///
 /// # Errors
@@ -76,7 +90,12 @@ pub(crate) fn renew(directory: &Path, store: &dyn Store, unique: [u8; 16]) -> Re
             return Ok(());
         }
     };
-    store.put_durably(Keyspace::Node, MARKER, &marker.encode_to_vec())?;
+
+    let (marker, mut batch) = (marker.encode_to_vec(), WriteBatch::new());
+    batch.put(STARTED, started_row(&marker));
+    batch.put(MARKER, marker);
+    store.write_durably(Keyspace::Node, batch)?;
+
     if let Err(error) = remove_others(directory, &name) {
         tracing::debug!(%error, "an old marker file stays until the next start");
     }

@@ -266,10 +266,10 @@ impl ControlNode {
         PeerService::server(&self.inner)
     }
 
-    /// Lets a client call the peer service as a member of this node's founding.
+    /// Lets a client call the peer service with this node's founding and process ID.
     #[must_use]
     pub fn introduce(&self, client: PeerClient) -> PeerClient {
-        self.inner.founding_id.introduce(client)
+        self.inner.links.own_process.introduce(self.inner.founding_id.introduce(client))
     }
 
     /// Returns the reason when a fault has stopped the control log, or when this node is no longer a member
@@ -353,7 +353,7 @@ impl Inner {
         spawn(Box::pin(agreement::compare_for_ever(Arc::clone(self))));
         spawn(Box::pin(suspicion::settle(Arc::clone(self))));
         spawn(Box::pin(follow::report_changes(Arc::clone(self))));
-        spawn(Box::pin(format_level::raise(Arc::clone(self))));
+        spawn(Box::pin(format_level::begin_new_cluster(Arc::clone(self))));
         spawn(Box::pin(progress::apply_rule(Arc::clone(self))));
         spawn(Box::pin(recover::form_groups(Arc::clone(self))));
     }

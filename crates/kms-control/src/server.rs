@@ -6,7 +6,7 @@ mod relay;
 mod snapshots;
 
 use crate::config::Member;
-use crate::links::{MESSAGE_BYTES_MAX, ProcessId};
+use crate::links::{MESSAGE_BYTES_MAX, ProcessId, outdated};
 use crate::node::{Inner, LocalRefusal, Unconfirmed};
 use crate::ports::{PeerRegion, RevokedPeer};
 use crate::types::{TypeConfig, Vote};
@@ -63,13 +63,22 @@ impl PeerService {
         known.then(|| region.clone()).ok_or_else(no_member)
     }
 
-    /// Returns the calling Region, unless its node was given up after the loss of a majority.
+    /// Returns the calling Region, unless its version is too old, or its node was given up after the loss of a majority.
     fn kept_region<'a, T>(&self, request: &'a Request<T>) -> Result<&'a RegionName, Status> {
         let region = self.certified(request)?;
+        self.check_version(region, request)?;
         if self.inner.is_given_up(region) {
             return Err(Status::permission_denied("this member was given up after the loss of a majority"));
         }
         Ok(region)
+    }
+
+    /// Refuses a caller whose version does not read the floor.
+    fn check_version<T>(&self, region: &RegionName, request: &Request<T>) -> Result<ProcessId, Status> {
+        if self.inner.links.is_outdated(region) {
+            return Err(outdated());
+        }
+        ProcessId::of_caller(request)
     }
 
     /// Returns the Region in the caller's certificate, unless it belongs to another founding.
@@ -117,7 +126,7 @@ impl Peer for PeerService {
         request: Request<Streaming<pb::AppendEntriesRequest>>,
     ) -> Result<Response<Messages<pb::AppendEntriesResponse>>, Status> {
         let region = self.raft_caller(&request)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
         self.inner.founding_id.join(&request)?;
         let permit = Arc::clone(&self.raft_calls).try_acquire_owned().map_err(|_none| too_many())?;
         let answers = append::answers(Arc::clone(&self.inner), region, request.into_inner(), permit);
@@ -128,7 +137,7 @@ impl Peer for PeerService {
         let vote = wire::vote_from_pb(request.get_ref().vote).map_err(malformed)?;
         let region = self.check_ballot(&request, &vote, request.get_ref().to_node_id)?;
         let _permit = permit(&self.raft_calls)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
         let pre_vote = request.get_ref().pre_vote;
         let ballot = wire::vote_request_from_pb(*request.get_ref()).map_err(malformed)?;
         // A leader that hands over has chosen a member that it reaches, perhaps one that has only just returned.
@@ -158,7 +167,7 @@ impl Peer for PeerService {
         let vote = wire::vote_from_pb(request.get_ref().from_leader).map_err(malformed)?;
         // Every voter gets this message, and it names the next leader.
         let region = self.check_ballot(&request, &vote, 0)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
         if !self.inner.joining.is_done() {
             return Err(not_joined());
         }
@@ -174,7 +183,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::InstallSnapshotResponse>, Status> {
         let region = self.raft_caller(&request)?;
         let _permit = permit(&self.raft_calls)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
         self.inner.founding_id.join(&request)?;
         let vote = snapshots::receive(&self.inner, &region, request.into_inner()).await?;
         Ok(Response::new(pb::InstallSnapshotResponse { vote: Some(wire::vote_to_pb(&vote)) }))
@@ -193,9 +202,9 @@ impl Peer for PeerService {
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeResponse>, Status> {
         let Member { region, node_id, role, .. } = self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Refuse).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Refuse).await?;
         let pb::ProposeRequest { command: bytes, node_id: proposer } = request.into_inner();
-        if proposer != 0 && proposer != node_id {
+        if proposer != node_id {
             tracing::warn!(%region, proposer, node_id, "a former node of a Region proposed a change");
             return Err(Status::permission_denied("another node serves the Region now"));
         }
@@ -230,7 +239,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::Committed>, Status> {
         let Member { region, .. } = self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Refuse).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Refuse).await?;
         let command = decode_command(&request.get_ref().command).map_err(malformed)?;
         let committed = self.inner.confirm(&region, command.body).await;
         let committed = committed.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -244,7 +253,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
         let Member { region, .. } = self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
         let (result, entry) = match self.within_deadline(self.inner.read_index_here()).await? {
             Ok(entry) => (pb::read_index_response::Result::Index(entry.index), Some(wire::log_id_to_pb(&entry))),
             Err(refusal) => (pb::read_index_response::Result::NotLeader(Self::not_leader(refusal)?), None),
@@ -299,7 +308,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::SetClosedResponse>, Status> {
         let Member { region, .. } = self.caller(&request)?;
         check_addressee(&self.inner, request.get_ref().to_node_id)?;
-        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
         self.inner.ports.local.set_closed(request.get_ref().closed).await;
         Ok(Response::new(pb::SetClosedResponse {}))
     }
@@ -309,18 +318,17 @@ impl Peer for PeerService {
             return self.answer_revoked(peer, &request).map(Response::new);
         }
         let region = self.certified(&request)?;
-        let node_id = match request.get_ref().node_id {
-            0 => self.caller(&request)?.node_id,
-            node_id => node_id,
-        };
+        let node_id = request.get_ref().node_id;
         self.inner.take_introduction(region, request.get_ref());
         if !self.inner.is_node_of(node_id, region) {
-            let former = self.inner.members.is_former(node_id, region);
-            return former
-                .then(|| Response::new(self.inner.answer_former(node_id, request.get_ref().applied_index)))
-                .ok_or_else(no_member);
+            // A former member learns that with any version.
+            if self.inner.members.is_former(node_id, region) {
+                return Ok(Response::new(self.inner.answer_former(node_id, request.get_ref().applied_index)));
+            }
+            self.check_version(region, &request)?;
+            return Err(no_member());
         }
-        self.inner.note_prober(region, ProcessId::of_caller(&request));
+        self.inner.note_prober(region, self.check_version(region, &request)?);
         let answer = self.inner.answer_probe(node_id, request.into_inner()).await;
         Ok(Response::new(answer.map_err(|error| Status::unavailable(error.to_string()))?))
     }

@@ -246,8 +246,8 @@ impl StateMachine {
                 }
             }
         }
-        let level = self.shared.lock().state.format_level();
-        if self.shared.rows().is_due(level) {
+        let is_below_floor = self.shared.lock().state.is_below_floor();
+        if self.shared.rows().is_due(is_below_floor) {
             self.shared.write_rows()?;
         }
         // A Region that restarts without a majority cannot learn a revocation again.

@@ -149,7 +149,6 @@ pub(crate) fn vote_request_to_pb(
 
 pub(crate) fn vote_request_from_pb(request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, FormatError> {
     let mut converted = VoteRequest::new(vote_from_pb(request.vote)?, request.last_log_id.map(log_id_from_pb));
-    // A candidate of 0.3 or earlier does not name the leader, so it waits for the end of the lease.
     converted.leadership_transfer_from = request.transfer_from.map(|vote| vote_from_pb(Some(vote))).transpose()?;
     Ok(converted)
 }

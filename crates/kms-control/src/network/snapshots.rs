@@ -11,7 +11,6 @@ use kms_proto::peer::v1::install_snapshot_request::Part;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tonic::Code;
 
 /// Longest pause between two pieces of a snapshot that the peer takes. There is no limit for the whole of it.
 const STALL: Duration = Duration::from_secs(30);
@@ -69,14 +68,8 @@ pub(super) async fn send(
     outcome
 }
 
-/// Asks how much of a snapshot the peer has. The first released version does not have this call, and keeps nothing.
+/// Asks how much of a snapshot the peer has. An error ends the attempt, because beginning again would discard what has arrived.
 async fn received(link: &Link, header: pb::SnapshotHeader) -> Result<u64, CallError> {
     let mut client = link.snapshot_client();
-    match tokio::time::timeout(STALL, client.snapshot_progress(header)).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner().received_bytes),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => Ok(0),
-        // Any other refusal passes. Beginning again would discard what has arrived.
-        Ok(Err(status)) => Err(CallError::from_status(&status)),
-        Err(_elapsed) => Err(CallError::Deadline(STALL)),
-    }
+    Ok(within(STALL, client.snapshot_progress(header)).await?.received_bytes)
 }

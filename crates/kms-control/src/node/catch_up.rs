@@ -39,6 +39,7 @@ impl Filled {
 
 impl ControlNode {
     /// Waits until this Region has applied everything that was committed when it was called, and returns that index.
+    /// In a new cluster it also waits for the format level.
     /// Has no deadline while a leader fills this node: a large snapshot over a slow link takes hours.
     ///
     /// # Errors
@@ -53,11 +54,12 @@ impl ControlNode {
             let attempt = async {
                 let index = inner.committed_at_start(timeout).await?;
                 tokio::select! {
-                    applied = inner.applied(index) => applied.map(|()| index),
-                    () = silence() => no_majority.clone(),
+                    applied = inner.applied(index) => applied?,
+                    () = silence() => return no_majority.clone(),
                     // Heartbeats arrive early on a slow link too. Without one, the leader cannot connect to this node.
-                    () = inner.filled.nothing_within(timeout * 2) => no_majority.clone(),
+                    () = inner.filled.nothing_within(timeout * 2) => return no_majority.clone(),
                 }
+                inner.until_begun(Instant::now() + timeout).await.map(|()| index)
             };
             tokio::select! {
                 outcome = attempt => if !inner.has_diverged() { return outcome },

@@ -92,14 +92,13 @@ impl Processes {
 }
 
 impl Inner {
-    /// Refuses a caller that is not the process at its Region's address. Earlier versions send no ID, and are accepted.
+    /// Refuses a caller that is not the process at its Region's address.
     pub(crate) async fn refuse_clone(
         &self,
         region: &RegionName,
-        caller: Option<ProcessId>,
+        caller: ProcessId,
         unconfirmed: Unconfirmed,
     ) -> Result<(), Status> {
-        let Some(caller) = caller else { return Ok(()) };
         // A former member has no address any more.
         let Some(member) = self.members.peer_in(region) else { return Ok(()) };
 
@@ -117,10 +116,8 @@ impl Inner {
     }
 
     /// Records a probe of a second process, so that an idle one stays reported.
-    pub(crate) fn note_prober(&self, region: &RegionName, caller: Option<ProcessId>) {
-        if let Some(caller) = caller {
-            self.processes.recognise(region, caller, Instant::now());
-        }
+    pub(crate) fn note_prober(&self, region: &RegionName, caller: ProcessId) {
+        self.processes.recognise(region, caller, Instant::now());
     }
 
     fn answers_probes(&self, member: &Member) -> bool {

@@ -20,7 +20,7 @@ use crate::snapshot::StoredSnapshot;
 use crate::state_machine::state_in;
 use crate::types::{Entry, LogId, Vote};
 use futures::future::join_all;
-use kms_core::control::{ControlState, FormatLevel};
+use kms_core::control::ControlState;
 use kms_core::recovery::restore::LostChanges;
 use kms_proto::peer::v1 as pb;
 use kms_service::ControlLogError;
@@ -201,7 +201,7 @@ async fn take_state(inner: &Arc<Inner>) -> Result<(), ControlError> {
     let Ok(mut snapshot) = refill::fetch(inner, &leader, committed).await.inspect_err(failed) else { return Ok(()) };
     let leaders = state_in(&snapshot).await?;
     let lost = LostChanges::find(&inner.config.region, &inner.shared.state(), &leaders);
-    let on_record = (leaders.format_level() >= FormatLevel::STABLE).then(|| leaders.lost_items(&inner.config.region));
+    let on_record = leaders.lost_items(&inner.config.region);
     drop(leaders);
     let returned = withdrawals::send(inner, from, lost, on_record).await;
     if returned.is_none_or(|index| index > committed) {

@@ -8,6 +8,7 @@
 //! - The same is true of the members that it last knew (`members_file.rs`).
 //! - No member of an existing cluster has called it or another founder during the founding wait. Members probe each
 //!   other several times a second.
+//! - No founder that answers runs an earlier version, which would stop at the first command.
 //! - No node that answers has a backup folder of this installation ([`crate::LocalReplicas::prevents_founding`]).
 //!
 //! After the loss of all stores the configurations may name different members, and none may have `bootstrap`. An operator
@@ -36,8 +37,8 @@ const ROUND_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(crate) struct Founding {
     exists: AtomicBool,
-    /// Whether a founder runs a version that sends no ID of its founding. The others would refuse it if there was one.
-    has_earlier_version: AtomicBool,
+    /// Whether the log says that a founder runs an earlier version.
+    has_named_earlier_version: AtomicBool,
     /// The node that founds the cluster on an operator's order.
     ordered_founder: watch::Sender<Option<u64>>,
     /// Notified when other nodes can call this one.
@@ -136,9 +137,13 @@ async fn are_empty(inner: &Inner, members: &[Member], founding: bool) -> bool {
         (inner.take_answer(&link, &answer).await && answer.pristine).then_some(answer)
     });
     let empty: Vec<pb::ProbeResponse> = join_all(asked).await.into_iter().flatten().collect();
-    if empty.iter().any(|answer| FormatLevel(answer.format_level) < FormatLevel::EVIDENCE) {
-        inner.founding.has_earlier_version.store(true, Ordering::Release);
+    if let Some(earlier) = empty.iter().find(|answer| FormatLevel(answer.format_level) < FormatLevel::LATEST) {
+        if !inner.founding.has_named_earlier_version.swap(true, Ordering::AcqRel) {
+            tracing::warn!(region = earlier.region, "no cluster is founded until this Region runs the same version");
+        }
+        return false;
     }
+
     let is_prevented = inner.ports.local.prevents_founding() || empty.iter().any(|answer| answer.prevents_founding);
     empty.len() >= witnesses_needed(members.len()) && !is_prevented && !inner.founding.exists()
 }
@@ -146,15 +151,13 @@ async fn are_empty(inner: &Inner, members: &[Member], founding: bool) -> bool {
 async fn initialise(inner: &Inner, founders: &[Member]) {
     let members: BTreeMap<u64, MemberNode> =
         founders.iter().map(|member| (member.node_id, MemberNode { region: member.region.to_string() })).collect();
-    let has_id = !inner.founding.has_earlier_version.load(Ordering::Acquire);
-    let id = has_id.then(|| u128::from_be_bytes((inner.ports.draw_proposal_id)().0));
+    let id = Some(u128::from_be_bytes((inner.ports.draw_proposal_id)().0));
     match inner.founding_id.take(id) {
         Ok(own) if own == id => {}
         Ok(_) => return tracing::info!("another member has founded the cluster"),
         Err(error) => return tracing::error!(%error, "the cluster cannot be founded"),
     }
     inner.finish_joining().await;
-    inner.note_founding().await;
     match inner.raft.initialize(members).await {
         Ok(()) => tracing::info!("founded the cluster"),
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {

@@ -6,8 +6,8 @@ use super::Inner;
 use crate::config::Member;
 use crate::types::{MemberNode, Membership, StoredMembership};
 use kms_core::control::{
-    ControlBody, ControlOutcome, ControlState, FormatLevel, MemberEntry, MemberStanding, MembershipBody, NewMember,
-    RELEASED_MAX, RegionRole,
+    ControlBody, ControlOutcome, ControlState, MemberEntry, MemberStanding, MembershipBody, NewMember, RELEASED_MAX,
+    RegionRole,
 };
 use kms_types::KeyId;
 use openraft::async_runtime::WatchReceiver;
@@ -65,8 +65,7 @@ fn next_step(own: u64, state: &ControlState, raft: &Membership, others: &impl Ot
         return Some(Step::Complete);
     }
     if state.members().len() == 0 {
-        let recordable = state.format_level() >= FormatLevel::MEMBERS;
-        return Some(if recordable { Step::Record } else { Step::Wait });
+        return Some(if state.is_below_floor() { Step::Wait } else { Step::Record });
     }
     let is_former = |node_id: &u64| state.member(*node_id).is_some_and(|entry| !entry.standing.takes_part());
     let mut former: BTreeSet<u64> = raft.nodes().map(|(node_id, _)| *node_id).filter(|id| is_former(id)).collect();
@@ -343,7 +342,7 @@ mod tests {
 
     fn state(members: &[(u64, MemberStanding)]) -> ControlState {
         let mut state = ControlState::default();
-        state.absorb(&ControlChange::PutFormatLevel(FormatLevel::MEMBERS));
+        state.absorb(&ControlChange::PutFormatLevel(kms_core::control::FormatLevel::LATEST));
         for (node_id, standing) in members {
             let node =
                 NewMember { node_id: *node_id, region: region(*node_id), address: "host:1".to_owned(), witness: false };

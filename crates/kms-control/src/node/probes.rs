@@ -5,7 +5,7 @@ use super::status::{ControlRole, PeerProbe};
 use super::{Inner, relaying};
 use crate::ControlError;
 use crate::config::Member;
-use crate::links::{CallError, Link, ProcessId};
+use crate::links::{CallError, Link, OUTDATED, ProcessId};
 use crate::log_store::Position;
 use crate::members::Progress;
 use crate::ports::MissingMaterial;
@@ -198,6 +198,7 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
 
         let problem = match &answer {
             Ok(answer) if inner.take_answer(&link, answer).await => None,
+            Ok(_) if inner.links.is_outdated(&link.member.region) => Some(OUTDATED.to_owned()),
             Ok(_) => Some("it answers for another cluster or node".to_owned()),
             Err(error) => Some(error.to_string()),
         };
@@ -258,12 +259,17 @@ impl PeerProbe {
         self.round_trip = Some(round_trip);
         self.applied = Some(answer.applied_index);
         self.last_seen = Some(now);
-        self.format_level = Some(FormatLevel(answer.format_level.max(FormatLevel::FIRST.0)));
+        self.format_level = Some(readable_level(answer));
         self.missing_material = missing_material(answer);
         self.joining = answer.joining;
         self.connected.clone_from(&answer.connected);
         self.clocks = PeerClocks::of(answer, now, round_trip);
     }
+}
+
+/// Returns the highest level that the peer reads. The first release reports none.
+fn readable_level(answer: &pb::ProbeResponse) -> FormatLevel {
+    FormatLevel(answer.format_level).max(FormatLevel::default())
 }
 
 /// Reads the keys that the peer reports. IDs that cannot be read stay in the count.
@@ -311,7 +317,8 @@ impl Inner {
         }
     }
 
-    /// Evaluates what a member reports about itself and this node. Returns `false` when another node has answered.
+    /// Evaluates what a member reports about itself and this node. Returns `false` when another node has answered, or a
+    /// version from below the floor.
     pub(super) async fn take_answer(&self, link: &Link, answer: &pb::ProbeResponse) -> bool {
         let member = &link.member;
         if answer.cluster_id != self.config.cluster_id.as_str() || answer.region != member.region.as_str() {
@@ -326,6 +333,14 @@ impl Inner {
         if answer.node_id != member.node_id {
             return false;
         }
+
+        let level = readable_level(answer);
+        self.links.set_outdated(member, level < FormatLevel::FLOOR);
+        if level < FormatLevel::FLOOR {
+            self.probes.update(member, |peer| peer.format_level = Some(level));
+            return false;
+        }
+
         self.processes.note_answer(&member.region, answer.process_id.map(ProcessId));
         self.reports.record(answer);
         let compared = async {

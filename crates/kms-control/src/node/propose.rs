@@ -104,10 +104,14 @@ impl Inner {
     }
 
     async fn propose_as(&self, proposal_id: ProposalId, body: ControlBody) -> Result<Committed, ControlLogError> {
-        if body.level() > self.shared.state().format_level() {
-            return Err(ControlLogError::EarlierVersions);
-        }
         let until = Instant::now() + self.config.propose_deadline();
+        if !self.shared.state().admits(&body) {
+            self.until_begun(until).await?;
+            if !self.shared.state().admits(&body) {
+                return Err(ControlLogError::EarlierVersions);
+            }
+        }
+
         let Ok(permit) = tokio::time::timeout_at(until, self.permits.acquire()).await else {
             return Err(ControlLogError::NoMajority { sent: false });
         };
@@ -179,7 +183,7 @@ impl Inner {
         }
     }
 
-    async fn read_barrier(&self, deadline: Duration) -> Result<u64, ControlLogError> {
+    pub(super) async fn read_barrier(&self, deadline: Duration) -> Result<u64, ControlLogError> {
         let until = Instant::now() + deadline;
         let index = self.committed_index(until).await?;
         self.applied_at_least(index, until).await?;

@@ -20,7 +20,7 @@ use crate::log_store::Position;
 use crate::types::LogId;
 use evidence::{Alive, Objection};
 use futures::future::join_all;
-use kms_core::control::{ControlBody, ControlOutcome, FormatLevel, MembershipBody, NewMember, RegionRole};
+use kms_core::control::{ControlBody, ControlOutcome, MembershipBody, NewMember, RegionRole};
 pub use kms_core::recovery::survivors::EntryId as LogPosition;
 use kms_types::{RegionName, Timestamp};
 use openraft::async_runtime::WatchReceiver;
@@ -395,12 +395,6 @@ impl Inner {
         // Entries of former leaders count too.
         let index = self.committed_index(Instant::now() + self.config.propose_deadline()).await?;
         tokio::time::timeout(self.config.propose_deadline(), self.applied(index)).await??;
-        if self.shared.state().format_level() < FormatLevel::MEMBERS {
-            if !self.every_member_reads(FormatLevel::MEMBERS) {
-                return Err("a surviving Region runs an earlier version".into());
-            }
-            self.propose(ControlBody::RaiseFormat(FormatLevel::MEMBERS)).await?;
-        }
         if self.shared.state().members().len() == 0 {
             let founders = self.config.members.iter().map(|member| NewMember {
                 node_id: member.node_id,

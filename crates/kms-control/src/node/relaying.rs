@@ -34,7 +34,7 @@ async fn through_any(inner: &Inner, node_id: u64) {
     }
 }
 
-/// Sends the calls through one member for as long as the target answers that way. Earlier versions relay nothing.
+/// Sends the calls through one member for as long as the target answers that way.
 async fn through(inner: &Inner, node_id: u64, relay: &PeerProbe) {
     let Some(link) = inner.links.relayed(node_id, relay.node_id) else { return };
     let mut in_use = None;

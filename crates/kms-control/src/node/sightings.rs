@@ -82,8 +82,7 @@ impl Inner {
         progress: Progress,
     ) -> Result<(), ControlError> {
         let position = answer.position.map(Position::from_pb).transpose()?;
-        // Earlier versions do not report the voters. All their members vote.
-        let votes = answer.voters.is_empty() || answer.voters.contains(&node_id);
+        let votes = answer.voters.contains(&node_id);
         let due = {
             let mut members = self.sightings.lock();
             let sighting = members.entry(node_id).or_default();

@@ -114,13 +114,11 @@ pub struct PeerProbe {
     pub last_seen: Option<Timestamp>,
     /// The highest format level that it reads, when it last answered.
     pub format_level: Option<FormatLevel>,
-    /// Keys that lacked their newest material there when it last answered. The first released version does not report
-    /// them.
+    /// Keys that lacked their newest material there when it last answered.
     pub missing_material: Option<MissingMaterial>,
     /// Whether it took no part in elections when it last answered.
     pub joining: bool,
-    /// Numbers of the members that it was connected to in both directions when it last answered. The first released
-    /// version does not report them.
+    /// Numbers of the members that it was connected to in both directions when it last answered.
     pub connected: Vec<u64>,
     /// Its clocks when it last answered; `None` for a version that does not report them.
     pub clocks: Option<PeerClocks>,

@@ -14,13 +14,8 @@ const NAMED_MAX: usize = 100;
 /// Proposes the withdrawals, and reports what stays lost. Returns the index of the last command that took effect, or 0 without
 /// one. Returns `None` if the leader stops answering.
 ///
-/// `on_record` is what the leader has of this Region's lost items; `None` if its format level has no such list.
-pub(super) async fn send(
-    inner: &Inner,
-    leader: &RegionName,
-    lost: LostChanges,
-    on_record: Option<LostItems>,
-) -> Option<u64> {
+/// `on_record` is what the leader has of this Region's lost items.
+pub(super) async fn send(inner: &Inner, leader: &RegionName, lost: LostChanges, on_record: LostItems) -> Option<u64> {
     if let Some(body) = lost.begin {
         inner.propose_once(leader, body).await?;
     }
@@ -53,13 +48,11 @@ pub(super) async fn send(
     }
 
     tracing::error!(count = to_repeat.len(), items = named(&to_repeat), "changes of these items are lost; repeat them");
-    if let Some(LostItems { accepted_at, .. }) = on_record {
-        let mut lost_items = LostItems { names: BTreeSet::new(), accepted_at };
-        lost_items.add(to_repeat);
-        let report = RecoveryBody::ReportLosses(Box::new(LossRecord { lost_items, ..LossRecord::default() }));
-        if let (ControlOutcome::Done, index) = inner.propose_once(leader, ControlBody::Recovery(report)).await? {
-            last = index;
-        }
+    let mut lost_items = LostItems { names: BTreeSet::new(), accepted_at: on_record.accepted_at };
+    lost_items.add(to_repeat);
+    let report = RecoveryBody::ReportLosses(Box::new(LossRecord { lost_items, ..LossRecord::default() }));
+    if let (ControlOutcome::Done, index) = inner.propose_once(leader, ControlBody::Recovery(report)).await? {
+        last = index;
     }
     Some(last)
 }

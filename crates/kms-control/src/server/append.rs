@@ -100,6 +100,10 @@ fn admit(
     region: &RegionName,
     request: pb::AppendEntriesRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+    // The stream may be older than the first answer to a probe.
+    if inner.links.is_outdated(region) {
+        return Err(crate::links::outdated());
+    }
     check_addressee(inner, request.to_node_id)?;
     let request = wire::append_from_pb(request).map_err(malformed)?;
     speaks_for_itself(inner, region, &request.vote)?;

@@ -5,8 +5,8 @@
 
 use super::{APPLIED, Current, MEMBERSHIP};
 use crate::wire;
-use kms_core::control::{ControlChange, FormatLevel, KeySet};
-use kms_proto::control_codec::{Row, change_to_row, split_rows};
+use kms_core::control::{ControlChange, KeySet};
+use kms_proto::control_codec::{Row, split_rows};
 use kms_store::WriteBatch;
 use kms_types::KeyId;
 use prost::Message;
@@ -56,12 +56,12 @@ impl Rows {
         self.is_urgent |= !is_command;
     }
 
-    /// Returns whether the rows should be written now. Without stamps no row waits: the review after a start then takes
+    /// Returns whether the rows should be written now. Below the floor no row waits: without stamps, the review after a start takes
     /// the stored state for all that the Region knew, and would apply an older report over a later request.
-    pub(super) fn is_due(&self, level: FormatLevel) -> bool {
+    pub(super) fn is_due(&self, is_below_floor: bool) -> bool {
         let versions: usize = self.key_sets.values().map(|set| set.as_ref().map_or(1, |set| set.materials.len())).sum();
         let rows = versions.saturating_add(self.others.len());
-        self.is_urgent || level < FormatLevel::STAMPS || rows.max(self.entries) >= WAITING_MAX
+        self.is_urgent || is_below_floor || rows.max(self.entries) >= WAITING_MAX
     }
 
     /// Returns the batch that brings the store to the `current` state. It is empty if the store has that state.
@@ -74,10 +74,6 @@ impl Rows {
         let mut rows: Vec<_> =
             std::mem::take(&mut self.others).into_iter().map(|(key, value)| Row { key, value }).collect();
         for (key_id, set) in std::mem::take(&mut self.key_sets) {
-            if current.state.format_level() < FormatLevel::EVIDENCE {
-                rows.push(change_to_row(&set.map_or(ControlChange::DeleteKeySet(key_id), ControlChange::PutKeySet)));
-                continue;
-            }
             rows.extend(split_rows(&key_id, self.split.remove(&key_id).as_deref(), set.as_deref()));
             self.split.extend(set.map(|set| (key_id, set)));
         }

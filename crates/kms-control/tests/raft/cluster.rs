@@ -5,9 +5,7 @@ use crate::harness::{
     registered,
 };
 use kms_control::ControlRole;
-use kms_core::control::{
-    ControlBody, ControlCommand, ControlOutcome, FormatLevel, OperatorBody, RecoveryBody, Refusal,
-};
+use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, FormatLevel, OperatorBody, Refusal};
 use kms_proto::control_codec::{FORMAT_LEVEL_PREFIX, decode_outcome, encode_command};
 use kms_proto::peer::v1 as pb;
 use kms_service::{ControlLog, ControlLogError, PeerError, Peers};
@@ -33,7 +31,7 @@ async fn every_node_proposes_and_all_apply_the_same() {
     assert_eq!((state.regions().count(), state.key_sets().count()), (3, 3));
     for index in [0, 1, 2] {
         let observer = &cluster.observers[index];
-        // A new cluster may still raise its format level, which changes the state again.
+        // The leader may still record the founders, which changes the state again.
         let has_all = || (observer.seen().state == *cluster.node(index).state()).then_some(());
         eventually("the observer has heard all", has_all).await;
     }
@@ -55,41 +53,48 @@ async fn a_new_cluster_gets_the_latest_format_level() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_existing_cluster_keeps_its_format_level_until_an_operator_raises_it() {
+async fn an_old_cluster_accepts_no_change_until_an_operator_raises_its_level() {
     let mut cluster = Cluster::start().await;
-    level_becomes(&cluster, FormatLevel::LATEST).await;
-    // Leaves the stores as the first release would have written them: without a level, and without a founder.
+    cluster.register(0, 1).await;
+    cluster.same_state(&[0, 1, 2]).await;
+
+    // Leaves the stores as the first release would have written them: without a level.
     for index in 0..3 {
         cluster.stores[index].barrier().unwrap();
         cluster.kill(index).await;
-        for (keyspace, row) in [(Keyspace::Control, &[FORMAT_LEVEL_PREFIX][..]), (Keyspace::Node, &b"raft/founded"[..])]
-        {
-            let mut batch = WriteBatch::new();
-            batch.remove(row);
-            cluster.stores[index].write(keyspace, batch).unwrap();
-        }
-        cluster.stores[index].barrier().unwrap();
+        let mut batch = WriteBatch::new();
+        batch.remove(&[FORMAT_LEVEL_PREFIX][..]);
+        cluster.stores[index].write_durably(Keyspace::Control, batch).unwrap();
     }
     for index in 0..3 {
         cluster.start_node(index).await;
     }
-    cluster.register(0, 1).await;
-    let all_known = |index: usize| cluster.node(index).status().peers.iter().all(|peer| peer.format_level.is_some());
-    eventually("all members have reported what they read", || (0..3).all(all_known).then_some(())).await;
-    // Several times the pause after which a founder would raise the level.
+    cluster.leader_among(&[0, 1, 2]).await;
+
+    // Several times the pause after which the leader of a new cluster would raise the level.
     tokio::time::sleep(Duration::from_secs(1)).await;
     level_becomes(&cluster, FormatLevel::FIRST).await;
-    let late = RecoveryBody::ReportUnopened {
-        key_id: KeyId::multi_region([1; 16]),
-        added_at: Timestamp::from_millis(1),
-        materials: Default::default(),
-        checksum: None,
-    };
-    let refused = cluster.node(1).propose(ControlBody::Recovery(late)).await;
-    assert_eq!(refused, Err(ControlLogError::EarlierVersions));
+    assert_eq!(cluster.node(0).propose(create_key(0, 10)).await, Err(ControlLogError::EarlierVersions));
+
     let raised = cluster.node(1).propose(ControlBody::RaiseFormat(FormatLevel::LATEST)).await;
     assert_eq!(raised.unwrap().outcome, ControlOutcome::Done);
     level_becomes(&cluster, FormatLevel::LATEST).await;
+    assert_eq!(cluster.node(0).propose(create_key(0, 10)).await.unwrap().outcome, ControlOutcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_from_before_the_previous_release_is_refused() {
+    let cluster = Cluster::start().await;
+    cluster.register(0, 1).await;
+
+    // Such a peer does not name its process.
+    let mut client = cluster.bare_client_as(1, 0);
+    let probe = pb::ProbeRequest { node_id: 2, ..Default::default() };
+    let refusals =
+        [client.probe(probe).await.unwrap_err(), client.read_index(pb::ReadIndexRequest::default()).await.unwrap_err()];
+    for refusal in refusals {
+        assert!(refusal.message().contains("migrate its data directory"), "{refusal}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -314,8 +314,13 @@ impl Cluster {
 
     /// Returns a client that calls node `to` as node `from`.
     pub fn client_as(&self, from: usize, to: usize) -> PeerClient {
-        let channel = self.nodes[to].as_ref().unwrap().inbound[&from].channel();
-        self.node(to).introduce(PeerClient::new(channel))
+        let running = self.nodes[from].as_ref().map_or(to, |_| from);
+        self.node(running).introduce(self.bare_client_as(from, to))
+    }
+
+    /// Returns such a client, which names neither a founding nor a process.
+    pub fn bare_client_as(&self, from: usize, to: usize) -> PeerClient {
+        PeerClient::new(self.nodes[to].as_ref().unwrap().inbound[&from].channel())
     }
 
     /// Waits until exactly one of these nodes leads and the others of them follow it.

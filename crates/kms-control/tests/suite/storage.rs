@@ -2,7 +2,7 @@
 
 use crate::samples::{create_key, region, register};
 use futures::stream;
-use kms_control::{ControlError, ControlObserver, LogStore, SnapshotData, StateMachine, TypeConfig};
+use kms_control::{ControlError, ControlObserver, LogStore, SnapshotData, StateMachine, TypeConfig, level_to_migrate};
 use kms_core::control::{
     ControlBody, ControlChange, ControlCommand, ControlEffect, ControlState, FormatLevel, ProposalId, RegionRole,
     RegisterRegion,
@@ -335,33 +335,49 @@ fn command(index: u8, body: ControlBody) -> EntryOf<TypeConfig> {
 }
 
 #[tokio::test]
-async fn rows_of_keys_wait_and_their_boxes_are_apart_from_the_latest_level_on() {
-    for (level, rows_of_boxes) in [(FormatLevel::STAMPS, 0), (FormatLevel::EVIDENCE, 1)] {
-        let store = Arc::new(MemoryStore::new());
-        let boxes = || scan_prefix(&*store, Keyspace::Control, &[BOXES_PREFIX]).count();
-        let (mut machine, observed) = open(&store);
-        apply(&mut machine, vec![command(0, register(1)), command(1, ControlBody::RaiseFormat(level))]).await.unwrap();
-        apply(&mut machine, vec![command(2, create_key(0, 7))]).await.unwrap();
-        assert_eq!(observed.state.lock().unwrap().key_sets().count(), 1);
-        assert_eq!(open(&store).0.applied_state().await.unwrap().0, Some(log_id(1)), "the log has the rest");
+async fn rows_of_keys_wait_and_their_boxes_are_apart() {
+    let store = Arc::new(MemoryStore::new());
+    let boxes = || scan_prefix(&*store, Keyspace::Control, &[BOXES_PREFIX]).count();
+    let (mut machine, observed) = open(&store);
+    let level = ControlBody::RaiseFormat(FormatLevel::LATEST);
+    apply(&mut machine, vec![command(0, register(1)), command(1, level)]).await.unwrap();
+    apply(&mut machine, vec![command(2, create_key(0, 7))]).await.unwrap();
+    assert_eq!(observed.state.lock().unwrap().key_sets().count(), 1);
+    assert_eq!(open(&store).0.applied_state().await.unwrap().0, Some(log_id(1)), "the log has the rest");
 
-        drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
-        let (mut machine, reopened) = open(&store);
-        assert_eq!(*reopened.state.lock().unwrap(), *observed.state.lock().unwrap());
-        assert_eq!(boxes(), rows_of_boxes);
+    drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
+    let (mut machine, reopened) = open(&store);
+    assert_eq!(*reopened.state.lock().unwrap(), *observed.state.lock().unwrap());
+    assert_eq!(boxes(), 1);
 
-        let deletion = ControlBody::DeleteKeySet { key_id: KeyId::multi_region([7; 16]) };
-        apply(&mut machine, vec![command(3, deletion), blank(4)]).await.unwrap();
-        assert_eq!((open(&store).1.state.lock().unwrap().key_sets().count(), boxes()), (0, 0));
-    }
+    let deletion = ControlBody::DeleteKeySet { key_id: KeyId::multi_region([7; 16]) };
+    apply(&mut machine, vec![command(3, deletion), blank(4)]).await.unwrap();
+    assert_eq!((open(&store).1.state.lock().unwrap().key_sets().count(), boxes()), (0, 0));
 }
 
 #[tokio::test]
-async fn no_row_waits_in_a_cluster_without_stamps() {
+async fn no_row_waits_below_the_floor() {
     let store = Arc::new(MemoryStore::new());
     let mut machine = open(&store).0;
     let level = ControlBody::RaiseFormat(FormatLevel::COPIES);
     apply(&mut machine, vec![command(0, register(1)), command(1, level)]).await.unwrap();
     apply(&mut machine, vec![command(2, create_key(0, 7))]).await.unwrap();
     assert_eq!(open(&store).1.state.lock().unwrap().key_sets().count(), 1);
+}
+
+#[tokio::test]
+async fn a_store_needs_a_migration_if_it_has_data_and_neither_its_state_nor_its_log_reaches_the_floor() {
+    let store = Arc::new(MemoryStore::new());
+    let mut machine = open(&store).0;
+    assert_eq!(level_to_migrate(&*store).unwrap(), None, "an empty store");
+
+    apply(&mut machine, vec![command(0, register(1))]).await.unwrap();
+    assert_eq!(level_to_migrate(&*store).unwrap(), Some(FormatLevel::FIRST));
+    apply(&mut machine, vec![command(1, ControlBody::RaiseFormat(FormatLevel::APPLICATIONS))]).await.unwrap();
+    assert_eq!(level_to_migrate(&*store).unwrap(), Some(FormatLevel::APPLICATIONS));
+
+    let finish = command(2, ControlBody::RaiseFormat(FormatLevel::FLOOR));
+    let mut log = LogStore::open(Arc::clone(&store) as _).unwrap();
+    log.blocking_append([finish]).await.unwrap();
+    assert_eq!(level_to_migrate(&*store).unwrap(), None, "the node ended before it applied the entry");
 }
