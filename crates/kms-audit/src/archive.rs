@@ -22,7 +22,6 @@ pub use notes_file::archive_notes;
 pub(crate) use notes_file::{NotesFile, keep_space_for_notes, read_notes};
 pub use retention::Retention;
 pub use target::ArchivePlace;
-pub(crate) use target::store_keys;
 
 /// The labels of a note's signature. The first version describes whole days that a Region has archived.
 const LABEL_V1: &[u8] = b"meridian audit archive v1\0";

@@ -5,7 +5,7 @@
 //! that has the plain file open can continue to read it.
 
 use crate::log_files::content::{Codec, Content};
-use crate::log_files::{BLOCK, LogFiles, Piece, compressed_file, gzip, length, summary_file, zstandard};
+use crate::log_files::{BLOCK, LogFiles, Piece, compressed_file, length, summary_file, zstandard};
 use crate::summary::{Summary, SummaryFile};
 use crate::verify::Verification;
 use crate::{Evidence, Signature, Verifier, Volume, VolumeFile};
@@ -53,8 +53,8 @@ pub(crate) struct ClosedPiece<'a> {
 }
 
 impl ClosedPiece<'_> {
-    /// Replaces the plain file by a compressed one. With [`Codec::Zstandard`] the piece gets its summary first.
-    pub(crate) fn compress(self, codec: Codec) -> Result<(), NotCompressed> {
+    /// Replaces the plain file by a compressed one. The piece gets its summary first.
+    pub(crate) fn compress(self) -> Result<(), NotCompressed> {
         let volume = self.files.volume();
         let plain_name = self.files.name(self.piece);
         let plain = volume.open(&plain_name)?;
@@ -68,7 +68,7 @@ impl ClosedPiece<'_> {
         };
         may_continue().map_err(|error| self.explain(error.into()))?;
 
-        if codec == Codec::Zstandard && !self.has_usable_summary()? {
+        if !self.has_usable_summary()? {
             self.summarise()?;
         } else {
             self.check_chain(&mut |_| Ok(()))?;
@@ -76,14 +76,11 @@ impl ClosedPiece<'_> {
             volume.remove(&(summary_file(self.files.log().region(), self.piece) + PART_SUFFIX))?;
         }
 
-        let name = compressed_file(self.files.log().region(), self.piece, codec);
+        let name = compressed_file(self.files.log().region(), self.piece, Codec::Zstandard);
         let written = write_durably(volume, &name, |part, file| {
-            match codec {
-                Codec::Zstandard => zstandard::compress(&*plain, file, &may_continue)?,
-                Codec::Gzip => gzip::compress(&*plain, file, &may_continue)?,
-            }
+            zstandard::compress(&*plain, file, &may_continue)?;
             file.sync()?;
-            self.compare(&*plain, Content::compressed(volume, part, codec)?)
+            self.compare(&*plain, Content::compressed(volume, part, Codec::Zstandard)?)
         });
         written.map_err(|error| self.explain(error))?;
 

@@ -55,15 +55,15 @@ pub struct Mirror {
     chain: Chain,
     /// The newest copy, with its folder.
     newest: Option<(PathBuf, LogCopy)>,
-    /// What the length of pieces follows from; `None` until pieces are allowed.
-    retention: Option<Retention>,
-    /// Draws the random part of a folder's name; `None` until such names are allowed.
-    draw: Option<fn() -> Uuid>,
+    /// What the length of pieces follows from.
+    retention: Retention,
+    /// Draws the random part of a folder's name.
+    draw: fn() -> Uuid,
 }
 
 impl Mirror {
-    fn open(root: PathBuf, log: LogName) -> Result<Self, MirrorError> {
-        let mut mirror = Self { root, chain: Chain::new(log), newest: None, retention: None, draw: None };
+    fn open(root: PathBuf, log: LogName, retention: Retention, draw: fn() -> Uuid) -> Result<Self, MirrorError> {
+        let mut mirror = Self { root, chain: Chain::new(log), newest: None, retention, draw };
         mirror.open_newest()?;
         Ok(mirror)
     }
@@ -74,18 +74,6 @@ impl Mirror {
             self.newest = Some((folder, copy));
         }
         Ok(())
-    }
-
-    /// Gives new folders a random part in their names. Version 0.5 does not read them, so allow them once format level 11
-    /// is in force.
-    pub const fn allow_unique_names(&mut self, draw: fn() -> Uuid) {
-        self.draw = Some(draw);
-    }
-
-    /// Allows pieces within a day, of a length that suits these limits. Version 0.4 does not read them, so allow them once
-    /// format level 10 is in force.
-    pub const fn allow_pieces(&mut self, retention: Retention) {
-        self.retention = Some(retention);
     }
 
     /// Returns the last record; `None` before the first one of the newest copy.
@@ -174,13 +162,11 @@ impl Mirror {
         // An empty copy was begun before a crash, and takes any record.
         if !is_next(run) && (head.is_some() || self.newest.is_none()) {
             self.newest.take().map(|(_, copy)| copy.close()).transpose()?;
-            directory::create_next_folder(&self.root, self.chain.log().region(), self.draw.map(|draw| draw()))?;
+            directory::create_next_folder(&self.root, self.chain.log().region(), (self.draw)())?;
             self.open_newest()?;
         }
         let (_, copy) = self.newest.as_mut().ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-        if let Some(retention) = self.retention {
-            copy.close_pieces_at(retention.piece_bytes(copy.free()?));
-        }
+        copy.close_pieces_at(self.retention.piece_bytes(copy.free()?));
         Ok(copy.append_verified(run)?)
     }
 

@@ -215,36 +215,6 @@ impl AuditLog {
         }
     }
 
-    /// Allows the writer to use its journal from the next record on. Versions without a journal would lose the records
-    /// that only the journal has after a power cut, so allow it once no such version can open the log any more.
-    pub fn allow_journal(&self) {
-        self.shared.allow_journal();
-    }
-
-    /// Allows the second half of the journal, with which no record waits for a sync of the day's file. Version 0.2 reads
-    /// only the first half, so allow it once that version cannot open the log any more.
-    pub fn allow_journal_halves(&self) {
-        self.shared.allow_halves();
-    }
-
-    /// Allows the compression of closed days, if the options have it. Versions without compression do not find
-    /// compressed days, so allow it once no such version can open the log any more.
-    pub fn allow_compression(&self) {
-        self.shared.closing.allow_compression();
-    }
-
-    /// Allows pieces within a day, Zstandard, summaries and the notes on them. Version 0.4 reads none of these, so allow
-    /// them once that version cannot open the log any more.
-    pub fn allow_pieces(&self) {
-        self.shared.closing.allow_pieces();
-    }
-
-    /// Returns whether [`Self::allow_pieces`] was called.
-    #[must_use]
-    pub fn allows_pieces(&self) -> bool {
-        self.shared.closing.allows_pieces()
-    }
-
     /// Returns how the log is.
     #[must_use]
     pub fn status(&self) -> WriterStatus {

@@ -89,10 +89,8 @@ impl Copier {
     }
 
     fn open(&self) -> Result<Mirror> {
-        let mut mirror = self.shared.directory.region(&self.region).map_err(|error| self.explained(error))?;
-        mirror.allow_pieces(self.shared.options.retention);
-        mirror.allow_unique_names(Uuid::new_v4);
-        Ok(mirror)
+        let opened = self.shared.directory.region(&self.region, self.shared.options.retention, Uuid::new_v4);
+        opened.map_err(|error| self.explained(error))
     }
 
     /// Returns the lines of a page, and records their size and the Region's time.

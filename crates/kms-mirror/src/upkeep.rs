@@ -131,7 +131,6 @@ impl Round {
         let limits = PlainLimits {
             unchanged_since: SystemTime::now().checked_sub(options.compress_after).unwrap_or(SystemTime::UNIX_EPOCH),
             keep_bytes: options.retention.keep_bytes,
-            allows_pieces: true,
         };
         let was_early = upkeep.pieces.compress(directory, limits, &|| self.continues())?;
 
@@ -168,7 +167,7 @@ impl Round {
             retention: options.retention,
             archive,
             keys: &keys,
-            draw: Some(Uuid::new_v4),
+            draw: Uuid::new_v4,
             // No clock alone lets records expire.
             now: upkeep_time.min(Timestamp::from_millis(own_time)),
             sign: &|note| sign(note).unwrap_or(Err(ArchiveError::Stopped)),

@@ -37,20 +37,17 @@ pub(crate) fn chain_folders(of_region: &dyn Volume) -> io::Result<Vec<(u32, Stri
     Ok(folders)
 }
 
-/// Creates the folder of a Region's next chain, and returns it with its name. Without `random` it gets the name that
-/// version 0.5 gives.
+/// Creates the folder of a Region's next chain, and returns it with its name.
 pub(crate) fn create_chain_folder(
     root: &dyn Tree,
     region: &RegionName,
-    random: Option<Uuid>,
+    random: Uuid,
 ) -> io::Result<(String, Arc<dyn Tree>)> {
     let of_region = root.create_folder(region.as_str())?;
     let number = chain_folders(&*of_region)?.pop().map_or(0, |(number, _)| number).saturating_add(1);
 
-    let name = match random.map(|random| random.as_u64_pair()) {
-        Some((high, low)) => format!("{number:04}-{:016x}", high ^ low),
-        None => format!("{number:04}"),
-    };
+    let (high, low) = random.as_u64_pair();
+    let name = format!("{number:04}-{:016x}", high ^ low);
     let folder = of_region.create_folder(&name)?;
     Ok((name, folder))
 }

@@ -42,9 +42,7 @@ pub enum ArchiveError {
     #[error("the folder is the one of the audit log itself")]
     SameFolder,
     /// The archive has a different file with the same name.
-    #[error(
-        "the folder already has other records as {0}. After `meridian upgrade finish`, each log gets a folder of its own"
-    )]
+    #[error("the folder already has other records as {0}")]
     Occupied(String),
     /// The archive may be an empty mount point. This names the folder that would show that it is the right one.
     #[error(
@@ -277,7 +275,6 @@ struct NewNote {
 /// Returns whether a folder that has received `days` takes the next piece too.
 fn takes_more(target: &Target, days: &[ArchivedDay], next: &ArchivedDay) -> bool {
     match target.takes {
-        Takes::All => true,
         Takes::Chain => days.last().is_some_and(|last| last.is_continued_by(next)),
         Takes::Note | Takes::Nothing => false,
     }

@@ -25,9 +25,8 @@ pub struct ArchivePlace<'a> {
     pub to: &'a Arc<dyn Tree>,
     /// Its path, for the notes.
     pub place: &'a str,
-    /// The public keys that the chain's folder gets. `None` puts the pieces into the directory itself, as version 0.5
-    /// expects until format level 11 is in force.
-    pub keys: Option<&'a CheckpointCopy>,
+    /// The public keys that the chain's folder gets.
+    pub keys: &'a CheckpointCopy,
 }
 
 impl fmt::Debug for ArchivePlace<'_> {
@@ -48,8 +47,6 @@ pub(super) struct Target {
 /// Which pieces a folder takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Takes {
-    /// Any: it is an archive of version 0.5.
-    All,
     /// Those that continue its chain.
     Chain,
     /// Only the note of one piece, which an interrupted removal has copied.
@@ -100,7 +97,7 @@ impl ArchivePlace<'_> {
 
     /// The same for a Region's configured archive after a lost disk, which has taken the notes with it.
     pub(crate) fn check_mounted_after_loss(self, files: &LogFiles) -> Result<(), ArchiveError> {
-        let has_lost_log = self.keys.is_some_and(|keys| !keys.breaks_of(files.log()).is_empty());
+        let has_lost_log = !self.keys.breaks_of(files.log()).is_empty();
         if !has_lost_log {
             return Ok(());
         }
@@ -125,7 +122,7 @@ impl ArchivePlace<'_> {
 
     /// Lists a folder that has received a Region's own records.
     pub(super) fn list(self, files: &LogFiles, target: &Target) -> io::Result<()> {
-        if target.takes == Takes::All || files.keeper() != Keeper::Region {
+        if files.keeper() != Keeper::Region {
             return Ok(());
         }
         let region = files.log().region();
@@ -142,9 +139,6 @@ impl ArchivePlace<'_> {
         own: &mut Option<String>,
         draw: &dyn Fn() -> Uuid,
     ) -> io::Result<Target> {
-        let Some(keys) = self.keys else {
-            return Ok(Target { folder: Arc::clone(self.to), place: self.place.to_owned(), takes: Takes::All });
-        };
         let region = files.log().region();
         let of_region = self.to.folder(region.as_str());
         let target = |name: &str, takes| {
@@ -167,12 +161,12 @@ impl ArchivePlace<'_> {
             Some(chosen) => chosen,
             None => {
                 layout::name_cluster(&**self.to, files.log())?;
-                let (name, _) = layout::create_chain_folder(&**self.to, region, Some(draw()))?;
+                let (name, _) = layout::create_chain_folder(&**self.to, region, draw())?;
                 target(own.insert(name), Takes::Chain)
             }
         };
         if chosen.takes != Takes::Nothing {
-            store_keys(keys, files, &*chosen.folder)?;
+            store_keys(self.keys, files, &*chosen.folder)?;
         }
         Ok(chosen)
     }
@@ -218,7 +212,7 @@ fn takes(
 }
 
 /// Writes the public keys and the log's declared breaks into a folder. Checkpoints stay out: they name later records.
-pub(crate) fn store_keys(keys: &CheckpointCopy, files: &LogFiles, folder: &dyn Tree) -> io::Result<()> {
+fn store_keys(keys: &CheckpointCopy, files: &LogFiles, folder: &dyn Tree) -> io::Result<()> {
     let there = CheckpointCopy::read(folder).ok().flatten();
     let mut stored = CheckpointCopy::new(files.log().cluster().clone());
     there.iter().chain([keys]).for_each(|copy| stored.add_keys(copy));

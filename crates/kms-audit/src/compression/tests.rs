@@ -33,8 +33,8 @@ fn files(volume: &MemoryVolume) -> LogFiles {
     LogFiles::of(Arc::new(volume.clone()), log()).unwrap()
 }
 
-fn compress(volume: &MemoryVolume, codec: Codec) -> Result<(), NotCompressed> {
-    ClosedPiece { files: &files(volume), piece: day().into(), continues: &|| true }.compress(codec)
+fn compress(volume: &MemoryVolume) -> Result<(), NotCompressed> {
+    ClosedPiece { files: &files(volume), piece: day().into(), continues: &|| true }.compress()
 }
 
 /// Returns the day as readers see it.
@@ -52,99 +52,88 @@ fn names(volume: &MemoryVolume) -> Vec<String> {
 }
 
 /// Returns the files of the compressed day.
-fn finished(codec: Codec) -> Vec<String> {
-    match codec {
-        Codec::Zstandard => vec![format!("{PLAIN}.zst"), SUMMARY.to_owned()],
-        Codec::Gzip => vec![format!("{PLAIN}.gz")],
-    }
+fn finished() -> Vec<String> {
+    vec![format!("{PLAIN}.zst"), SUMMARY.to_owned()]
 }
 
 #[test]
 fn a_closed_piece_is_replaced_by_its_compressed_file_while_others_read_it() {
-    for codec in Codec::ALL {
-        let (volume, text) = written(500);
-        let reader = volume.open(PLAIN).unwrap();
-        compress(&volume, codec).unwrap();
-        assert_eq!(names(&volume), finished(codec));
-        assert!(volume.used() * 2 < text.len() as u64, "{} bytes", volume.used());
-        assert!(content(&volume) == text);
+    let (volume, text) = written(500);
+    let reader = volume.open(PLAIN).unwrap();
+    compress(&volume).unwrap();
+    assert_eq!(names(&volume), finished());
+    assert!(volume.used() * 2 < text.len() as u64, "{} bytes", volume.used());
+    assert!(content(&volume) == text);
 
-        let mut bytes = vec![0; text.len()];
-        assert_eq!(reader.read_at(&mut bytes, 0).unwrap(), text.len());
-        assert!(bytes == text, "an open file stays whole");
-    }
+    let mut bytes = vec![0; text.len()];
+    assert_eq!(reader.read_at(&mut bytes, 0).unwrap(), text.len());
+    assert!(bytes == text, "an open file stays whole");
 }
 
 #[test]
 fn a_power_cut_at_any_step_leaves_the_piece_whole_and_the_next_start_compresses_it() {
-    for codec in Codec::ALL {
-        let (whole, text) = written(20);
-        compress(&whole, codec).unwrap();
-        let steps = whole.steps();
-        assert!(steps > 6, "{steps}");
+    let (whole, text) = written(20);
+    compress(&whole).unwrap();
+    let steps = whole.steps();
+    assert!(steps > 6, "{steps}");
 
-        for step in 0..steps {
-            let (volume, _) = written(20);
-            volume.cut_power_at_step(step);
-            compress(&volume, codec).unwrap_err();
-            let tears = (0..30).map(PowerCut::Tears);
-            for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced].into_iter().chain(tears) {
-                let volume = volume.after(cut);
-                assert!(content(&volume) == text, "step {step}, {cut:?}");
-                if volume.read(PLAIN).is_some() {
-                    compress(&volume, codec).unwrap();
-                }
-                assert_eq!(names(&volume), finished(codec), "step {step}, {cut:?}");
-                assert!(content(&volume) == text, "step {step}, {cut:?}");
-                assert_eq!(volume.read(SUMMARY), whole.read(SUMMARY), "step {step}, {cut:?}");
+    for step in 0..steps {
+        let (volume, _) = written(20);
+        volume.cut_power_at_step(step);
+        compress(&volume).unwrap_err();
+        let tears = (0..30).map(PowerCut::Tears);
+        for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced].into_iter().chain(tears) {
+            let volume = volume.after(cut);
+            assert!(content(&volume) == text, "step {step}, {cut:?}");
+            if volume.read(PLAIN).is_some() {
+                compress(&volume).unwrap();
             }
+            assert_eq!(names(&volume), finished(), "step {step}, {cut:?}");
+            assert!(content(&volume) == text, "step {step}, {cut:?}");
+            assert_eq!(volume.read(SUMMARY), whole.read(SUMMARY), "step {step}, {cut:?}");
         }
     }
 }
 
 #[test]
 fn a_failing_or_full_disk_leaves_the_plain_file() {
-    for codec in Codec::ALL {
-        let (whole, text) = written(20);
-        compress(&whole, codec).unwrap();
-        for step in 0..whole.steps() {
-            let (volume, _) = written(20);
-            volume.fail_at_step(step);
-            compress(&volume, codec).unwrap_err();
-            assert!(content(&volume) == text, "step {step}");
-        }
+    let (whole, text) = written(20);
+    compress(&whole).unwrap();
+    for step in 0..whole.steps() {
+        let (volume, _) = written(20);
+        volume.fail_at_step(step);
+        compress(&volume).unwrap_err();
+        assert!(content(&volume) == text, "step {step}");
+    }
 
-        for more in [0, length(text.len()) / 4 - 1] {
-            let (volume, _) = written(20);
-            volume.set_capacity(Some(volume.used() + more));
-            let error = compress(&volume, codec).unwrap_err();
-            let is_full = matches!(&error, NotCompressed::Io(error) if error.kind() == io::ErrorKind::StorageFull);
-            assert!(is_full, "{error}");
-            assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text.clone()));
-        }
+    for more in [0, length(text.len()) / 4 - 1] {
+        let (volume, _) = written(20);
+        volume.set_capacity(Some(volume.used() + more));
+        let error = compress(&volume).unwrap_err();
+        let is_full = matches!(&error, NotCompressed::Io(error) if error.kind() == io::ErrorKind::StorageFull);
+        assert!(is_full, "{error}");
+        assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text.clone()));
     }
 }
 
 #[test]
 fn a_piece_with_a_changed_record_stays_as_it_is() {
-    for codec in Codec::ALL {
-        let (volume, mut text) = written(20);
-        text[2000] ^= 1;
-        volume.put(PLAIN, &text);
-        let error = compress(&volume, codec).unwrap_err();
-        assert!(matches!(error, NotCompressed::Findings(1)), "{error}");
-        assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text));
-    }
+    let (volume, mut text) = written(20);
+    text[2000] ^= 1;
+    volume.put(PLAIN, &text);
+    let error = compress(&volume).unwrap_err();
+    assert!(matches!(error, NotCompressed::Findings(1)), "{error}");
+    assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text));
 }
 
 #[test]
 fn a_writer_that_ends_does_not_wait_for_the_rest_of_a_piece() {
     let (volume, text) = written(20);
-    for (calls, codec) in (0..10).flat_map(|calls| Codec::ALL.map(|codec| (calls, codec))) {
+    for calls in 0..10 {
         let left = AtomicU32::new(calls);
         let continues = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
         let closed = ClosedPiece { files: &files(&volume), piece: day().into(), continues: &continues };
-        let error = closed.compress(codec).unwrap_err();
+        let error = closed.compress().unwrap_err();
         assert!(matches!(error, NotCompressed::Stopped), "{error}");
         assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text.clone()));
     }

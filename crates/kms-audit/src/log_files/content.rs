@@ -1,6 +1,6 @@
 //! The content of a piece's file, compressed or not. Offsets count from the start of the piece's day.
 
-use super::gzip::CompressedDay;
+use super::legacy_gzip::CompressedDay;
 use super::length;
 use super::zstandard::CompressedPiece;
 use crate::{Volume, VolumeFile};

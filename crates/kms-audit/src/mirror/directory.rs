@@ -5,7 +5,7 @@ use crate::archive::Keeper;
 use crate::archive::layout::{CLUSTER_FILE, chain_folders, create_chain_folder};
 use crate::compression::write_durably;
 use crate::log_files::unless_missing;
-use crate::{DiskVolume, LogFiles, LogName, Uuid, Volume as _, VolumeFile};
+use crate::{DiskVolume, LogFiles, LogName, Retention, Uuid, Volume as _, VolumeFile};
 use kms_types::{ClusterId, RegionName};
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -57,12 +57,13 @@ impl MirrorDirectory {
         Ok(Self { root: root.to_owned(), cluster: cluster.clone(), _lock: lock })
     }
 
-    /// Opens the copies of a Region's logs.
+    /// Opens the copies of a Region's logs. Their pieces get a length that suits `retention`, and `draw` gives the random part of a
+    /// new folder's name.
     ///
     /// # Errors
     /// When the end of the newest copy is damaged, or the file system fails.
-    pub fn region(&self, region: &RegionName) -> Result<Mirror, MirrorError> {
-        Mirror::open(self.root.clone(), LogName::new(self.cluster.clone(), region.clone()))
+    pub fn region(&self, region: &RegionName, retention: Retention, draw: fn() -> Uuid) -> Result<Mirror, MirrorError> {
+        Mirror::open(self.root.clone(), LogName::new(self.cluster.clone(), region.clone()), retention, draw)
     }
 
     /// Lists the logs in the directory of a mirror, which may be running: by Region, and then oldest first.
@@ -116,7 +117,7 @@ pub(super) fn logs_in(root: &Path, log: &LogName) -> io::Result<Vec<MirroredLog>
     listed.collect()
 }
 
-pub(super) fn create_next_folder(root: &Path, region: &RegionName, random: Option<Uuid>) -> io::Result<()> {
+pub(super) fn create_next_folder(root: &Path, region: &RegionName, random: Uuid) -> io::Result<()> {
     let last = chain_folders(&DiskVolume::new(root.join(region.as_str())))?.pop().map_or(0, |(number, _)| number);
     if last >= FOLDERS_MAX {
         return Err(io::Error::other(format!("the Region has begun {FOLDERS_MAX} logs, which is the limit")));

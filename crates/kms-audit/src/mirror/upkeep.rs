@@ -1,10 +1,9 @@
 //! The work on a mirror's closed pieces: summaries, compression, and the removal of old ones.
 
 use super::{MirrorDirectory, MirroredLog};
-use crate::archive::{Keeper, Move, Remover, keep_space_for_notes, store_keys};
+use crate::archive::{Keeper, Move, Remover, keep_space_for_notes};
 use crate::compression::{ClosedPiece, NotCompressed};
 use crate::log_files::LineKind;
-use crate::log_files::content::Codec;
 use crate::{
     ArchiveError, ArchiveNote, ArchivePlace, CheckpointCopy, Day, Destination, DiskVolume, LogFiles, Moved, Piece,
     Retention, SignedArchiveNote, Tree, Uuid,
@@ -27,8 +26,6 @@ pub struct PlainLimits {
     pub unchanged_since: SystemTime,
     /// The limit of each Region's copies, if there is one. Plain pieces take at most half of it.
     pub keep_bytes: Option<u64>,
-    /// Whether format level 10 is in force. Until then the mirror writes only what version 0.4 reads.
-    pub allows_pieces: bool,
 }
 
 /// What happens to a mirror's old pieces.
@@ -40,9 +37,8 @@ pub struct MirrorRetention<'a> {
     pub archive: Option<&'a Path>,
     /// The public keys that the archive's folders get, in addition to those beside the copy.
     pub keys: &'a CheckpointCopy,
-    /// Draws the random part of a folder's name. `None` keeps the names of the mirror's own folders, as version 0.5 expects
-    /// until format level 11 is in force.
-    pub draw: Option<fn() -> Uuid>,
+    /// Draws the random part of a folder's name.
+    pub draw: fn() -> Uuid,
     /// The present time.
     pub now: Timestamp,
     /// Has a Region record and sign a note.
@@ -86,15 +82,12 @@ impl MirrorUpkeep {
         let (usable, _) = self.space(mirror, &regions)?;
         let of_volume = usable / PLAIN_SHARE_OF_VOLUME / regions.len().max(1) as u64;
         let plain_bytes_max = of_volume.min(limits.keep_bytes.unwrap_or(u64::MAX) / 2);
-        let codec = if limits.allows_pieces { Codec::Zstandard } else { Codec::Gzip };
 
         let mut first_failure = Ok(());
         let mut was_early = false;
         for copies in &regions {
             // Also without retention, because an operator may choose it only when the volume is full.
-            if limits.allows_pieces
-                && let Some(ListedCopy { log, .. }) = copies.iter().find(|copy| !copy.log.files.pieces().is_empty())
-            {
+            if let Some(ListedCopy { log, .. }) = copies.iter().find(|copy| !copy.log.files.pieces().is_empty()) {
                 keep_space_for_notes(log.files.volume(), log.files.log(), Keeper::Mirror).unwrap_or_default();
             }
 
@@ -112,14 +105,14 @@ impl MirrorUpkeep {
                     let metadata = std::fs::metadata(&file)?;
                     plain_bytes += metadata.len();
                     let is_old = metadata.modified()? <= limits.unchanged_since;
-                    is_due = is_old || limits.allows_pieces && plain_bytes > plain_bytes_max;
+                    is_due = is_old || plain_bytes > plain_bytes_max;
                     was_early |= is_due && !is_old;
                 }
 
                 let closed = ClosedPiece { files, piece, continues };
                 let outcome = if is_due {
-                    closed.compress(codec)
-                } else if limits.allows_pieces && !files.has_summary(piece) {
+                    closed.compress()
+                } else if !files.has_summary(piece) {
                     closed.summarise()
                 } else {
                     continue;
@@ -198,20 +191,19 @@ impl MirrorUpkeep {
             let cause = io::Error::other("most Regions have not reported them yet");
             return Err(ArchiveError::failed("give the archive the public keys")(cause));
         }
-        let archive =
-            old.archive.map(|archive| open_archive(mirror, regions, log, archive, old.draw.is_none().then_some(&keys)));
+        let archive = old.archive.map(|archive| open_archive(mirror, regions, log, archive, &keys));
         let archive = archive.transpose()?;
 
         let mut destination = Destination::Expiry;
         if let Some((to, place)) = &archive {
-            destination = Destination::Archive(ArchivePlace { to, place, keys: old.draw.map(|_| &keys) });
+            destination = Destination::Archive(ArchivePlace { to, place, keys: &keys });
             for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
                 // A piece that cannot be compressed is archived as it is.
-                ClosedPiece { files, piece, continues }.compress(Codec::Zstandard).unwrap_or_default();
+                ClosedPiece { files, piece, continues }.compress().unwrap_or_default();
             }
         }
 
-        let draw = &old.draw.unwrap_or(Uuid::nil);
+        let draw = &old.draw;
         let own_directory = &Mutex::default();
         remover.remove(
             Move { files, destination, sign: old.sign, continues, copied: &|_| (), draw, own_directory },
@@ -274,14 +266,13 @@ fn count_too_old(copies: &[ListedCopy], old: MirrorRetention<'_>) -> io::Result<
     Ok(count)
 }
 
-/// Returns the directory that gets the pieces of a copy, with its path. With `former_keys`, that is the folder with the
-/// copy's own name, as in version 0.5.
+/// Returns the directory that gets the pieces of a copy, with its path.
 fn open_archive(
     mirror: &MirrorDirectory,
     regions: &[Vec<ListedCopy>],
     log: &MirroredLog,
     archive: &Path,
-    former_keys: Option<&CheckpointCopy>,
+    keys: &CheckpointCopy,
 ) -> Result<(Arc<dyn Tree>, String), ArchiveError> {
     let root: Arc<dyn Tree> = Arc::new(DiskVolume::for_group(archive.to_owned()));
     let place = archive.display().to_string();
@@ -290,13 +281,7 @@ fn open_archive(
     // A new copy has no notes, but those of the others show that the archive has had files.
     let notes: Vec<_> =
         regions.iter().flatten().flat_map(|copy| copy.log.files.notes().unwrap_or_default().pop()).collect();
-    ArchivePlace { to: &root, place: &place, keys: None }.check_mounted(region, &notes)?;
+    ArchivePlace { to: &root, place: &place, keys }.check_mounted(region, &notes)?;
     mirror.mark_archive(archive).map_err(ArchiveError::failed("name the cluster in the archive"))?;
-    let Some(keys) = former_keys else { return Ok((root, place)) };
-
-    let name = log.folder.file_name().unwrap_or_default().to_string_lossy();
-    let folder = root.create_folder(region.as_str()).and_then(|of_region| of_region.create_folder(&name));
-    let folder = folder.and_then(|folder| store_keys(keys, &log.files, &*folder).map(|()| folder));
-    let folder = folder.map_err(ArchiveError::failed("create a folder in the archive"))?;
-    Ok((folder, archive.join(region.as_str()).join(&*name).display().to_string()))
+    Ok((root, place))
 }

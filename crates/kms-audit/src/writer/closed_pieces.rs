@@ -1,10 +1,9 @@
-//! The thread that compresses and summarises closed pieces, one after the other: all of them once that is allowed, then
+//! The thread that compresses and summarises closed pieces, one after the other: all of them at the start, then
 //! each one when it closes.
 //!
 //! It has the normal priority. A plain piece takes fifteen times the space, so it must keep pace on a busy machine too.
 
 use crate::compression::{ClosedPiece, NotCompressed};
-use crate::log_files::content::Codec;
 use crate::{LogFiles, LogName, Piece, Volume};
 use std::collections::BTreeSet;
 use std::io;
@@ -21,7 +20,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct Closing {
     state: Mutex<State>,
     changed: Condvar,
-    allows_pieces: AtomicBool,
     is_stopped: AtomicBool,
 }
 
@@ -29,8 +27,6 @@ pub(super) struct Closing {
 struct State {
     /// The piece that is being written. Earlier files never change.
     open: Option<Piece>,
-    /// The form of compressed files; `None` until compression is allowed.
-    codec: Option<Codec>,
     /// Whether there may be new work since the thread last listed the files.
     has_news: bool,
     /// The piece on which the thread works.
@@ -61,25 +57,6 @@ impl Closing {
         self.change(|state| state.open = Some(piece));
     }
 
-    /// Lets the compression of whole days begin.
-    pub(super) fn allow_compression(&self) {
-        if self.lock().codec.is_none() {
-            self.change(|state| state.codec = state.codec.or(Some(Codec::Gzip)));
-        }
-    }
-
-    /// Lets the writer close pieces within a day, and the thread write their forms.
-    pub(super) fn allow_pieces(&self) {
-        if !self.allows_pieces() {
-            self.change(|state| state.codec = Some(Codec::Zstandard));
-            self.allows_pieces.store(true, Ordering::Relaxed);
-        }
-    }
-
-    pub(super) fn allows_pieces(&self) -> bool {
-        self.allows_pieces.load(Ordering::Relaxed)
-    }
-
     /// Returns the piece that is being written; `None` before the first record.
     pub(super) fn open_piece(&self) -> Option<Piece> {
         self.lock().open
@@ -99,8 +76,8 @@ impl Closing {
         if outcome.timed_out() { None } else { Some(claim) }
     }
 
-    /// Waits for new work. Returns the open piece and the codec; `None` once the writer ends.
-    fn next_round(&self) -> Option<(Piece, Codec)> {
+    /// Waits for new work. Returns the open piece; `None` once the writer ends.
+    fn next_round(&self) -> Option<Piece> {
         loop {
             let waits = |state: &mut State| !state.has_news && self.continues();
             let waited = self.changed.wait_timeout_while(self.lock(), RETRY_INTERVAL, waits);
@@ -110,8 +87,8 @@ impl Closing {
             if !self.continues() {
                 return None;
             }
-            if let Some(round) = state.open.zip(state.codec) {
-                return Some(round);
+            if state.open.is_some() {
+                return state.open;
             }
         }
     }
@@ -197,23 +174,20 @@ struct Worker {
 
 impl Worker {
     fn run(mut self) {
-        while let Some((open, codec)) = self.closing.next_round() {
-            if let Err(error) = self.round(open, codec) {
+        while let Some(open) = self.closing.next_round() {
+            if let Err(error) = self.round(open) {
                 tracing::warn!(%error, "the files of the audit log cannot be listed; closed pieces stay uncompressed");
             }
         }
     }
 
     /// Compresses the plain pieces before the open one. Then adds missing summaries, until another piece closes.
-    fn round(&mut self, open: Piece, codec: Codec) -> io::Result<()> {
+    fn round(&mut self, open: Piece) -> io::Result<()> {
         if self.compresses {
             let files = self.closed_files(open)?;
             for &piece in files.pieces().iter().filter(|piece| files.is_plain(**piece)) {
-                self.attempt(&files, piece, "stays uncompressed", |closed| closed.compress(codec));
+                self.attempt(&files, piece, "stays uncompressed", |closed| closed.compress());
             }
-        }
-        if codec == Codec::Gzip {
-            return Ok(());
         }
 
         let files = self.closed_files(open)?;

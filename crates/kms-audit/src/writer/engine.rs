@@ -104,7 +104,7 @@ impl Engine {
         if self.trouble.is_none() {
             self.own_up();
         }
-        if self.bytes_since_note() > NOTE_BYTES || self.shared.allows_halves() && self.journal.is_filling() {
+        if self.bytes_since_note() > NOTE_BYTES || self.journal.is_filling() {
             self.note_soon();
         }
         self.shared.count_group();
@@ -219,7 +219,7 @@ impl Engine {
 
     /// Returns whether the next record of the same day begins another piece.
     fn is_complete(&self, file: &PieceFile) -> bool {
-        file.end() >= self.piece_bytes.max(1) && !self.missing_line_end && self.shared.closing.allows_pieces()
+        file.end() >= self.piece_bytes.max(1) && !self.missing_line_end
     }
 
     fn choose_piece_bytes(&mut self) {
@@ -430,7 +430,7 @@ impl Engine {
     /// Returns whether another thread is storing a head now.
     fn begin_note(&mut self) -> io::Result<bool> {
         let (note, head_file) = (self.position(false), Arc::clone(&self.head_file));
-        let Some(file) = self.file.as_mut().filter(|_| self.shared.allows_halves()) else { return Ok(false) };
+        let Some(file) = self.file.as_mut() else { return Ok(false) };
         file.poll_sync()?;
         if file.begin_sync(&mut self.journal, move || write_head(&head_file, &note))? {
             self.noted = Some(note);
@@ -438,10 +438,9 @@ impl Engine {
         Ok(file.is_syncing())
     }
 
-    /// Takes the space of the journal, once the node allows it. The log works without one.
+    /// Takes the space of the journal. The log works without one.
     fn use_journal(&mut self) {
         if self.trouble.is_none()
-            && self.shared.allows_journal()
             && let Err(error) = self.journal.hold()
         {
             tracing::warn!(%error, "the audit log has no space for its journal and continues without, which is slower");

@@ -38,8 +38,8 @@ pub struct WriterOptions {
     pub reserve_bytes: u64,
     /// Space that must stay free when the writer takes the reserve, for others that write to the disk, in bytes. Default 0.
     pub margin_bytes: u64,
-    /// Size of the journal, which makes records durable faster, in bytes; zero disables it. It is used after
-    /// [`crate::AuditLog::allow_journal`], and only while the disk has space for it. Default 4 MiB.
+    /// Size of the journal, which makes records durable faster, in bytes; zero disables it. It is used only
+    /// while the disk has space for it. Default 4 MiB.
     pub journal_bytes: u64,
     /// Interval in which the writer tries again after a failure, and stores the head otherwise. A restart reads the log
     /// from the stored head. Default one second.
@@ -50,11 +50,11 @@ pub struct WriterOptions {
     /// Records that are known to have existed, from checkpoints or the Region's own store. A log without one of them
     /// is damaged.
     pub known_heads: Vec<Head>,
-    /// Compresses closed pieces after [`crate::AuditLog::allow_compression`]. Default `true`.
+    /// Compresses closed pieces. Default `true`.
     pub compress_closed_days: bool,
     /// The limits for [`crate::AuditLog::remove_old`].
     pub retention: Retention,
-    /// The length at which a piece is closed after [`crate::AuditLog::allow_pieces`], in bytes. Default: by
+    /// The length at which a piece is closed, in bytes. Default: by
     /// [`Retention::piece_bytes`].
     pub piece_bytes: Option<u64>,
     /// Continues a damaged log after the last known record, and records this in the log. Default `false`.

@@ -4,7 +4,6 @@ use super::turns::{Requester, Turn, lock};
 use super::{AuditLog, Message};
 use crate::archive::{Keeper, Move, keep_space_for_notes};
 use crate::compression::ClosedPiece;
-use crate::log_files::content::Codec;
 use crate::{ArchiveError, ArchiveNote, ArchivePlace, Day, Destination, LogFiles, Moved, Piece};
 use kms_types::Timestamp;
 use std::fmt;
@@ -37,7 +36,7 @@ impl fmt::Debug for Archive<'_> {
 
 impl AuditLog {
     /// Moves the records before a day to another directory, and writes a signed note with their hashes beside the log.
-    /// The open piece is closed for that, once pieces are allowed. Returns `None` when there are no such records. Copies
+    /// The open piece is closed for that. Returns `None` when there are no such records. Copies
     /// whole files, so it may take minutes.
     ///
     /// # Errors
@@ -48,7 +47,7 @@ impl AuditLog {
         let closing = &self.shared.closing;
         let today = Day::of((self.ports.clock)());
         let is_due = |open: Piece| before > today || open.day < before || open.day > today;
-        if closing.allows_pieces() && closing.open_piece().is_none_or(is_due) {
+        if closing.open_piece().is_none_or(is_due) {
             self.close_piece()?;
         }
 
@@ -73,7 +72,7 @@ impl AuditLog {
     }
 
     /// Removes some of the closed pieces that are beyond the limits of the options at the time `now`. Call it again until
-    /// it returns `None`. Does nothing until pieces are allowed.
+    /// it returns `None`.
     ///
     /// # Errors
     /// [`ArchiveError`]; the next call completes the removal.
@@ -84,9 +83,6 @@ impl AuditLog {
         continues: &dyn Fn() -> bool,
     ) -> Result<Option<Moved>, ArchiveError> {
         let closing = &self.shared.closing;
-        if !closing.allows_pieces() {
-            return Ok(None);
-        }
         let place = match destination {
             Destination::Archive(archive) => archive.place,
             Destination::Expiry => "",
@@ -114,7 +110,7 @@ impl AuditLog {
     pub fn close_misdated_piece(&self, today: Day) -> Result<(), ArchiveError> {
         let closing = &self.shared.closing;
         let is_misdated = closing.open_piece().is_some_and(|open| open.day > today);
-        if is_misdated && closing.allows_pieces() { self.close_piece() } else { Ok(()) }
+        if is_misdated { self.close_piece() } else { Ok(()) }
     }
 
     /// Sets what every removal waits for. Only the first call has an effect.
@@ -153,10 +149,10 @@ impl AuditLog {
         let _claim = pieces.last().map(claim).transpose()?;
         let files = self.list()?;
 
-        if self.compresses && closing.allows_pieces() && matches!(destination, Destination::Archive(_)) {
+        if self.compresses && matches!(destination, Destination::Archive(_)) {
             let _own_directory = lock(own_directory);
             for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
-                if let Err(error) = (ClosedPiece { files: &files, piece, continues }).compress(Codec::Zstandard) {
+                if let Err(error) = (ClosedPiece { files: &files, piece, continues }).compress() {
                     tracing::info!(%piece, %error, "a piece of the audit log is archived without compression");
                 }
             }

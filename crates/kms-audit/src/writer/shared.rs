@@ -8,7 +8,7 @@ use super::trouble::{Trouble, TroubleKind};
 use super::{AuditError, Priority, TakenFiles};
 use crate::Head;
 use kms_types::Timestamp;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -73,8 +73,6 @@ pub(super) struct Shared {
     /// Start of the thread's present work in milliseconds since `origin`, plus one; zero while it waits.
     busy_since: AtomicU64,
     origin: Instant,
-    journal_allowed: AtomicBool,
-    halves_allowed: AtomicBool,
     status: Mutex<Inner>,
     pub(super) gathering: Gathering,
     /// Which days are closed.
@@ -106,8 +104,6 @@ impl Shared {
             waiting: AtomicU64::new(0),
             busy_since: AtomicU64::new(0),
             origin: Instant::now(),
-            journal_allowed: AtomicBool::new(false),
-            halves_allowed: AtomicBool::new(false),
             status: Mutex::new(Inner { status, overflow: None }),
             gathering: Gathering::default(),
             closing: Arc::default(),
@@ -147,22 +143,6 @@ impl Shared {
         };
         let place = LogState::ALL.iter().position(|other| *other == state).unwrap_or_default();
         self.state.store(u8::try_from(place).unwrap_or_default(), Ordering::Release);
-    }
-
-    pub(super) fn allow_journal(&self) {
-        self.journal_allowed.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn allows_journal(&self) -> bool {
-        self.journal_allowed.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn allow_halves(&self) {
-        self.halves_allowed.store(true, Ordering::Relaxed);
-    }
-
-    pub(super) fn allows_halves(&self) -> bool {
-        self.halves_allowed.load(Ordering::Relaxed)
     }
 
     pub(super) fn count_taken(&self, last: Timestamp, has_lost_records: bool) {

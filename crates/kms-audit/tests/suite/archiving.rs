@@ -1,16 +1,16 @@
 //! Archived days: verification works with and without their files, and reports a missing day that has no note.
 
-use crate::fixture::{DAY, DAY_ONE, Keys, Node, append, decrypt, region};
+use crate::fixture::{DAY, DAY_ONE, Keys, Node, RealKey, append, decrypt, region};
 use crate::layout::catalogue;
 use kms_audit::{
-    Archive, ArchiveError, ArchivePlace, AuditLog, ClusterEvidence, ControlFacts, Day, Discrepancy, Evidence, Filter,
-    Flaw, LogFiles, MemoryVolume, Obligation, PowerCut, Priority, Reconciliation, RegionLog, Report, Search,
-    ServiceEvent, ServiceRecord, SignedArchiveNote, Start, Tree, Uuid, Verifier, Volume as _, archive_notes, reconcile,
-    verify,
+    Archive, ArchiveError, ArchivePlace, AuditLog, CheckpointCopy, ClusterEvidence, ControlFacts, Day, Discrepancy,
+    Evidence, Filter, Flaw, LogFiles, MemoryVolume, Obligation, PowerCut, Priority, Reconciliation, RegionLog, Report,
+    Search, ServiceEvent, ServiceRecord, SignedArchiveNote, Start, Tree, Uuid, Verifier, Volume as _, archive_notes,
+    reconcile, verify,
 };
 use kms_types::Timestamp;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 
 pub(crate) const PLACE: &str = "/mnt/archive";
 
@@ -43,7 +43,7 @@ pub(crate) fn archive(
     to: &MemoryVolume,
     before: Day,
 ) -> Result<Option<SignedArchiveNote>, ArchiveError> {
-    log.archive(Archive { to: flat(&tree(to)), before, continues: &|| true, copied: &|_| () })
+    log.archive(Archive { to: place_of(&tree(to)), before, continues: &|| true, copied: &|_| () })
         .map(|moved| moved.map(|moved| moved.signed))
 }
 
@@ -51,9 +51,21 @@ pub(crate) fn tree(volume: &MemoryVolume) -> Arc<dyn Tree> {
     Arc::new(volume.clone())
 }
 
-/// Returns an archive as it is written below format level 11.
-pub(crate) const fn flat(to: &Arc<dyn Tree>) -> ArchivePlace<'_> {
-    ArchivePlace { to, place: PLACE, keys: None }
+/// Returns an archive at [`PLACE`].
+pub(crate) fn place_of(to: &Arc<dyn Tree>) -> ArchivePlace<'_> {
+    static KEYS: LazyLock<CheckpointCopy> = LazyLock::new(|| RealKey::of(1).known());
+    ArchivePlace { to, place: PLACE, keys: &KEYS }
+}
+
+/// Returns the only folder of an archive.
+pub(crate) fn folder_in(archive: &MemoryVolume, node: &Node) -> Arc<dyn Tree> {
+    let of_region = archive.folder(node.log.region().as_str());
+    let [name] = of_region.names().unwrap().try_into().unwrap();
+    of_region.folder(&name)
+}
+
+pub(crate) fn notes_in(archive: &MemoryVolume, node: &Node) -> Vec<SignedArchiveNote> {
+    archive_notes(&*folder_in(archive, node), &node.log).unwrap()
 }
 
 pub(crate) fn notes(node: &Node) -> Vec<SignedArchiveNote> {
@@ -85,7 +97,7 @@ fn a_log_verifies_with_its_archive_and_without_and_not_without_the_note() {
     let place = MemoryVolume::new();
     let note = archive(&log, &place, day(2)).unwrap().unwrap();
     assert!(note.is_genuine(&Keys::of(node.log.region())));
-    assert_eq!((note.note.place.as_str(), note.note.days.len()), (PLACE, 2));
+    assert!(note.note.place.starts_with("/mnt/archive/eu-west-1/0001-") && note.note.days.len() == 2, "{note:?}");
     assert_eq!(node.files().days(), [day(2), day(3)]);
     assert_eq!(archive(&log, &place, day(2)).unwrap(), None, "nothing is left to be moved");
 
@@ -101,15 +113,16 @@ fn a_log_verifies_with_its_archive_and_without_and_not_without_the_note() {
     let undeclared = verified(&node, &node.files(), &[]);
     assert_eq!(undeclared.findings[0].flaw, Flaw::Missing { from: 1, to: 7 });
 
-    // The next archive has the earlier notes too, and the open day never moves.
+    // The next archive has the earlier notes too.
     let other = MemoryVolume::new();
     node.clock.fetch_add(1, Ordering::SeqCst);
-    let to = ArchivePlace { to: &tree(&other), place: "/mnt/other", keys: None };
-    log.archive(Archive { to, before: day(9), continues: &|| true, copied: &|_| () }).unwrap().unwrap();
+    let root = tree(&other);
+    let to = ArchivePlace { place: "/mnt/other", ..place_of(&root) };
+    log.archive(Archive { to, before: day(3), continues: &|| true, copied: &|_| () }).unwrap().unwrap();
     assert_eq!(node.files().days(), [day(3)]);
     drop(log);
     let notes = self::notes(&node);
-    assert_eq!((notes.len(), archive_notes(&other, &node.log).unwrap()), (2, notes.clone()));
+    assert_eq!((notes.len(), notes_in(&other, &node)), (2, notes.clone()));
     let without = verified(&node, &node.files(), &notes);
     assert!(without.is_clean() && without.archived.len() == 2, "{without:?}");
     node.volume.remove(&node.files().name(day(3))).unwrap();
@@ -198,17 +211,12 @@ fn a_power_cut_at_any_step_loses_no_day_and_the_next_archiving_completes_it() {
 }
 
 #[test]
-fn nothing_is_moved_onto_itself_or_over_another_file() {
+fn nothing_is_moved_onto_itself_or_to_a_full_folder() {
     let (node, log) = four_days();
     let before = node.files().days();
     let refused = archive(&log, &node.volume, day(2)).unwrap_err();
     assert!(matches!(refused, ArchiveError::SameFolder), "{refused}");
     let place = MemoryVolume::new();
-    let name = node.files().name(day(1));
-    place.put(&name, b"another log");
-    let refused = archive(&log, &place, day(2)).unwrap_err();
-    assert!(matches!(&refused, ArchiveError::Occupied(other) if *other == name), "{refused}");
-    place.remove(&name).unwrap();
     place.set_capacity(Some(place.used() + 500));
     let refused = archive(&log, &place, day(2)).unwrap_err();
     assert!(matches!(refused, ArchiveError::Io { .. }), "{refused}");
@@ -217,8 +225,12 @@ fn nothing_is_moved_onto_itself_or_over_another_file() {
     for calls_max in 0..8 {
         calls.set(0);
         let continues = || calls.replace(calls.get() + 1) < calls_max;
-        let stopped =
-            log.archive(Archive { to: flat(&tree(&place)), before: day(2), continues: &continues, copied: &|_| () });
+        let stopped = log.archive(Archive {
+            to: place_of(&tree(&place)),
+            before: day(2),
+            continues: &continues,
+            copied: &|_| (),
+        });
         assert!(matches!(stopped, Err(ArchiveError::Stopped)), "{stopped:?}");
     }
     assert_eq!((node.files().days(), notes(&node).len()), (before, 0));

@@ -1,9 +1,8 @@
 //! Closed days: the writer compresses them, and readers see the same records.
 
 use crate::fixture::{DAY, DAY_ONE, Node, append, decrypt, wait_until};
-use kms_audit::{AuditLog, Filter, Flaw, Found, LogFiles, PageBounds, PowerCut, Search, tail};
+use kms_audit::{Filter, Flaw, Found, LogFiles, PageBounds, PowerCut, Search, tail};
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 /// Returns a node whose writer compresses.
 fn compressing(node: &Node) -> Node {
@@ -60,19 +59,6 @@ fn a_day_is_compressed_when_it_closes_and_at_the_next_start() {
 }
 
 #[test]
-fn closed_days_stay_plain_until_compression_is_allowed() {
-    let node = compressing(&Node::written("eu-west-1", 50));
-    let days = names(&node);
-    let log = AuditLog::open(node.ports(), node.log.clone(), &node.options).unwrap();
-    append(&log, decrypt(1, DAY_ONE + 2 * DAY));
-    // Far longer than the compression of such short days takes.
-    std::thread::sleep(Duration::from_millis(300));
-    assert!(days.iter().all(|name| node.volume.read(name).is_some()));
-    log.allow_compression();
-    wait_until_compressed(&node);
-}
-
-#[test]
 fn searches_tails_and_look_ups_see_the_same_records_in_compressed_days() {
     let node = Node::written("eu-west-1", 4000);
     let (plain, name) = (node.files(), names(&node)[0].clone());
@@ -115,7 +101,7 @@ fn a_log_opens_after_a_crash_right_after_midnight_although_a_day_is_compressed()
 fn a_damaged_compressed_day_is_a_finding_and_the_days_after_it_are_still_checked() {
     let node = Node::written("eu-west-1", 50);
     compress(&node);
-    let name = names(&node)[0].clone() + ".gz";
+    let name = names(&node)[0].clone() + ".zst";
     let mut bytes = node.volume.read(&name).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 0x55;

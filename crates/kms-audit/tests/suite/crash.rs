@@ -25,10 +25,6 @@ fn run(node: &Node) -> Vec<(u64, Head)> {
         Err(OpenError::Io { .. }) => return acknowledged,
         Err(other) => panic!("{other}"),
     };
-    log.allow_journal();
-    if node.options.journal_bytes == HALVES {
-        log.allow_journal_halves();
-    }
     for number in 0..RECORDS {
         let time = DAY_ONE + DAY * (number / (RECORDS / 2)) + number;
         node.clock.store(time, Ordering::SeqCst);
@@ -60,15 +56,18 @@ fn check(node: &Node, acknowledged: &[(u64, Head)], what: &str) {
 #[test]
 fn a_power_cut_at_any_step_loses_no_acknowledged_record() {
     for journal in [0, JOURNAL] {
-        let whole = node(journal);
-        assert_eq!(run(&whole).len(), 12);
-        let steps = whole.volume.steps();
-        assert!(steps > 30, "{steps} steps");
-        for step in 0..steps {
+        assert_eq!(run(&node(journal)).len(), 12);
+
+        // Another thread stores the head, so the number of steps varies.
+        for step in 0.. {
             let node = node(journal);
             node.volume.cut_power_at_step(step);
             let acknowledged = run(&node);
-            assert!(node.volume.is_cut(), "step {step} came");
+            if !node.volume.is_cut() {
+                assert!(step > 30, "{step} steps");
+                break;
+            }
+
             let tears = (0..SEEDS).map(|seed| PowerCut::Tears(seed + SEEDS * step));
             for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced].into_iter().chain(tears) {
                 let what = format!("step {step}, {cut:?}, journal of {journal} bytes");
@@ -122,7 +121,6 @@ fn a_second_power_cut_during_the_recovery_loses_no_acknowledged_record() {
 fn a_power_cut_during_the_start_after_a_kill_loses_no_acknowledged_record() {
     let killed = node(JOURNAL);
     let log = killed.open();
-    log.allow_journal();
     let acknowledged = [1, 2].map(|number| (number, append(&log, decrypt(number, DAY_ONE))));
     let left = killed.volume.after_kill();
     for step in 0..12 {

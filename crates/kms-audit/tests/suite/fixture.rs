@@ -201,9 +201,7 @@ impl Node {
 
     /// Opens the log. Closed days are compressed if the options have it.
     pub(crate) fn open(&self) -> AuditLog {
-        let log = AuditLog::open(self.ports(), self.log.clone(), &self.options).unwrap();
-        log.allow_compression();
-        log
+        AuditLog::open(self.ports(), self.log.clone(), &self.options).unwrap()
     }
 
     pub(crate) fn files(&self) -> LogFiles {

@@ -88,7 +88,6 @@ fn a_disk_that_is_full_at_a_sync_gets_the_space_of_the_journal() {
     let late = LateVolume { volume: node.volume.clone(), is_full: Arc::default() };
     let ports = WriterPorts { volume: Arc::new(late.clone()), ..node.ports() };
     let log = AuditLog::open(ports, node.log.clone(), &node.options).unwrap();
-    log.allow_journal();
     let mut recorded = 0;
     let mut append = || recorded += u64::from(log.append(decrypt(recorded, DAY_ONE), Priority::Request).is_ok());
     append();

@@ -219,7 +219,7 @@ fn a_damaged_part_of_a_compressed_day_is_left_out_and_its_day_named() {
     compress(&node);
     assert_eq!(numbers(&node, everything()), all, "nothing is damaged yet");
     let day = node.files().days()[0];
-    let name = format!("{}.gz", node.files().name(day));
+    let name = format!("{}.zst", node.files().name(day));
     let mut bytes = node.volume.read(&name).unwrap();
     let middle = bytes.len() / 4;
     bytes[middle] ^= 0x55;

@@ -13,12 +13,6 @@ fn node() -> Node {
     node
 }
 
-fn open(node: &Node) -> AuditLog {
-    let log = node.open();
-    log.allow_journal();
-    log
-}
-
 /// Opens a log that must have these records, and returns the numbers in it.
 fn numbers_after(node: &Node, volume: MemoryVolume, known: &[Head]) -> Vec<u64> {
     let mut node = node.on(volume);
@@ -32,7 +26,7 @@ fn numbers_after(node: &Node, volume: MemoryVolume, known: &[Head]) -> Vec<u64> 
 #[test]
 fn records_that_only_the_journal_has_return_after_a_power_cut() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     let heads = [1, 2, 3].map(|number| append(&log, decrypt(number, DAY_ONE)));
     let cut = node.volume.after(PowerCut::LosesUnsynced);
     let files = node.on(cut.clone()).files();
@@ -44,7 +38,7 @@ fn records_that_only_the_journal_has_return_after_a_power_cut() {
 #[test]
 fn a_damaged_log_keeps_the_records_that_only_the_journal_has() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     let heads = [1, 2, 3].map(|number| append(&log, decrypt(number, DAY_ONE)));
     let mut after = node.on(node.volume.after(PowerCut::LosesUnsynced));
     after.volume.remove("audit-eu-west-1.head").unwrap();
@@ -59,7 +53,7 @@ fn a_damaged_log_keeps_the_records_that_only_the_journal_has() {
 #[test]
 fn a_version_without_a_journal_continues_a_log_that_was_stopped_or_killed() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     let heads = [1, 2, 3].map(|number| append(&log, decrypt(number, DAY_ONE)));
     let killed = node.volume.after(PowerCut::KeepsUnsynced);
     drop(log);
@@ -73,7 +67,7 @@ fn a_version_without_a_journal_continues_a_log_that_was_stopped_or_killed() {
 #[test]
 fn a_refused_record_does_not_return_from_the_journal() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     append(&log, decrypt(1, DAY_ONE));
     // The file's write succeeds, and so does that of the journal; its sync fails.
     node.volume.fail_at_step(2);
@@ -84,7 +78,7 @@ fn a_refused_record_does_not_return_from_the_journal() {
 #[test]
 fn a_full_disk_takes_the_space_of_the_journal_before_a_record_is_refused() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     append(&log, decrypt(0, DAY_ONE));
     assert_eq!(node.volume.read(JOURNAL).map(|content| content.len() as u64), Some(BYTES));
     node.volume.set_capacity(Some(node.volume.used()));
@@ -107,7 +101,7 @@ fn a_full_disk_takes_the_space_of_the_journal_before_a_record_is_refused() {
 #[test]
 fn a_start_on_a_full_disk_takes_the_space_of_the_former_journal() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     append(&log, decrypt(1, DAY_ONE));
     drop(log);
     node.volume.set_capacity(Some(node.volume.used()));
@@ -121,7 +115,6 @@ fn a_log_without_space_for_a_journal_works_without() {
     let node = node();
     let log = node.open();
     node.volume.set_capacity(Some(node.volume.used() + BYTES));
-    log.allow_journal();
     let heads = [1, 2].map(|number| append(&log, decrypt(number, DAY_ONE)));
     assert_eq!(node.volume.read(JOURNAL), None);
     assert_eq!(numbers_after(&node, node.volume.after(PowerCut::LosesUnsynced), &heads), [1, 2]);
@@ -136,7 +129,6 @@ fn a_journal_on_disk_is_private_and_is_used_again() {
     for number in 0..3 {
         let ports = WriterPorts { volume: Arc::clone(&volume) as _, ..node.ports() };
         let opened = AuditLog::open(ports, log(), &node.options).unwrap();
-        opened.allow_journal();
         append(&opened, decrypt(number, DAY_ONE));
         append(&opened, decrypt(100 + number, DAY_ONE));
         let metadata = std::fs::metadata(directory.path().join(JOURNAL)).unwrap();

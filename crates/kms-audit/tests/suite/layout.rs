@@ -2,7 +2,7 @@
 
 use crate::archiving::{PLACE, day, tree};
 use crate::fixture::{Node, RealKey, log};
-use crate::pieces::{append_all, found, node, open, wait_until_closed};
+use crate::pieces::{append_all, found, node, wait_until_closed};
 use kms_audit::{
     Archive, ArchiveError, ArchivePlace, AuditLog, BreakReason, Catalogue, Check, CheckpointCopy, Days, DeclaredBreak,
     Destination, Entry, Filter, Finding, Flaw, Folder, MemoryVolume, PowerCut, RecordGap, Retention, Tree, Volume as _,
@@ -19,9 +19,9 @@ fn known() -> CheckpointCopy {
     RealKey::of(1).known()
 }
 
-/// Archives every record, as from format level 11 on.
+/// Archives every record.
 pub(crate) fn archive_all(log: &AuditLog, to: &MemoryVolume, place: &str) -> Result<(), ArchiveError> {
-    let to = ArchivePlace { to: &tree(to), place, keys: Some(&known()) };
+    let to = ArchivePlace { to: &tree(to), place, keys: &known() };
     log.archive(Archive { to, before: day(99), continues: &|| true, copied: &|_| () }).map(drop)
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn paths(archive: &MemoryVolume) -> Vec<String> {
 
 /// Appends records and archives all. Returns the lines that were moved.
 fn work(node: &Node, numbers: std::ops::Range<u64>, archive: &MemoryVolume) -> Vec<String> {
-    let writer = open(node);
+    let writer = node.open();
     append_all(node, &writer, numbers);
     wait_until_closed(node);
     let lines = found(node).into_iter().map(|found| found.text).collect();
@@ -131,9 +131,9 @@ fn summaries_show_that_the_newest_pieces_were_deleted_with_their_notes() {
 #[test]
 fn keys_that_the_cluster_does_not_know_are_a_finding() {
     let (forger, archive) = (Node { real_key: Some(Arc::new(RealKey::of(2))), ..node() }, MemoryVolume::new());
-    let writer = open(&forger);
+    let writer = forger.open();
     append_all(&forger, &writer, 0..5);
-    let to = ArchivePlace { to: &tree(&archive), place: PLACE, keys: Some(&RealKey::of(2).known()) };
+    let to = ArchivePlace { to: &tree(&archive), place: PLACE, keys: &RealKey::of(2).known() };
     writer.archive(Archive { to, before: day(99), continues: &|| true, copied: &|_| () }).unwrap();
 
     let forged = catalogue(None, &[tree(&archive)]);
@@ -197,7 +197,7 @@ fn the_last_folder_of_a_lost_log_is_missed_although_no_note_names_it() {
     work(&lost, 0..3, &archive);
     work(&lost, 3..6, &archive);
     let node = lost.on(MemoryVolume::new());
-    let head = open(&node).status().head;
+    let head = node.open().status().head;
 
     let mut of_cluster = known();
     let reason = BreakReason::NewDirectory;
@@ -254,7 +254,7 @@ fn a_damaged_note_stays_a_finding_and_does_not_stop_the_archiving() {
 fn an_empty_mount_point_takes_no_records() {
     let (node, share) = (signing_node(), MemoryVolume::new());
     work(&node, 0..3, &share);
-    let writer = open(&node);
+    let writer = node.open();
     append_all(&node, &writer, 3..6);
 
     let mount_point = MemoryVolume::new();
@@ -275,7 +275,7 @@ fn an_empty_mount_point_takes_no_records() {
 fn after_a_lost_disk_retention_takes_no_empty_mount_point_for_a_new_archive() {
     let mut node = signing_node();
     node.options.retention = Retention { keep_bytes: None, keep_days: Some(0) };
-    let writer = open(&node);
+    let writer = node.open();
     append_all(&node, &writer, 0..14);
     let head = writer.status().head;
     let mut keys = known();
@@ -290,7 +290,7 @@ fn after_a_lost_disk_retention_takes_no_empty_mount_point_for_a_new_archive() {
 
     let archive = MemoryVolume::new();
     let remove_old = || {
-        let place = ArchivePlace { to: &tree(&archive), place: PLACE, keys: Some(&keys) };
+        let place = ArchivePlace { to: &tree(&archive), place: PLACE, keys: &keys };
         writer.remove_old(Destination::Archive(place), day(1).start(), &|| true)
     };
     assert!(matches!(remove_old(), Err(ArchiveError::Emptied(_))));
@@ -304,7 +304,7 @@ fn a_power_cut_at_any_step_loses_no_record_and_the_archive_stands_alone_after_th
     for has_earlier_run in [false, true] {
         let prepared = || {
             let (node, archive) = (signing_node(), MemoryVolume::new());
-            let writer = open(&node);
+            let writer = node.open();
             append_all(&node, &writer, 0..2);
             if has_earlier_run {
                 archive_all(&writer, &archive, PLACE).unwrap();
@@ -334,7 +334,7 @@ fn a_power_cut_at_any_step_loses_no_record_and_the_archive_stands_alone_after_th
 }
 
 fn check_recovery(node: &Node, archive: &MemoryVolume, what: &str) {
-    let writer = open(node);
+    let writer = node.open();
     let together = catalogue(Some(node), &[tree(archive)]);
     let (lines, gaps) = read(&together);
     assert_eq!((lines.len() as u64, gaps), (writer.status().head.sequence, Vec::new()), "{what}");

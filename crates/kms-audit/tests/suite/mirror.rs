@@ -30,7 +30,10 @@ fn read_all(follower: &mut Follower, files: &LogFiles, durable: u64) -> Vec<Stri
 }
 
 fn open(directory: &Path) -> Mirror {
-    MirrorDirectory::open(directory, log().cluster()).unwrap().region(log().region()).unwrap()
+    MirrorDirectory::open(directory, log().cluster())
+        .unwrap()
+        .region(log().region(), Default::default(), || crate::fixture::uuid(7))
+        .unwrap()
 }
 
 /// Copies what the mirror lacks, like a mirror that has just started.
@@ -38,6 +41,11 @@ fn copy(node: &Node, directory: &Path) -> Result<(), MirrorError> {
     let mut mirror = open(directory);
     let mut follower = Follower::after(&node.files(), None, &mirror.landmarks().unwrap()).unwrap();
     read_all(&mut follower, &node.files(), u64::MAX).chunks(4).try_for_each(|page| mirror.add(page, false))
+}
+
+fn first_folder(directory: &Path) -> std::path::PathBuf {
+    let entries = std::fs::read_dir(directory.join("eu-west-1")).unwrap().map(|entry| entry.unwrap().path());
+    entries.filter(|path| path.is_dir()).min().unwrap()
 }
 
 fn copies(directory: &Path) -> Vec<Vec<String>> {
@@ -61,6 +69,7 @@ fn the_mirror_has_each_record_once_across_midnight_compression_archiving_and_its
     node.options.compress_closed_days = true;
     let writer = node.open();
     for day in 0..4 {
+        node.clock.store(DAY_ONE + day * DAY, std::sync::atomic::Ordering::SeqCst);
         (0..5).for_each(|number| _ = append(&writer, decrypt(10 * day + number, DAY_ONE + day * DAY)));
         let plain = || node.volume.names().unwrap().iter().filter(|name| name.ends_with(".jsonl")).count();
         wait_until("the closed day is compressed", || plain() == 1);
@@ -73,11 +82,11 @@ fn the_mirror_has_each_record_once_across_midnight_compression_archiving_and_its
         copy(&node, directory.path()).unwrap();
         assert_eq!(copies(directory.path()), [all.clone()], "day {day}");
     }
-    let folder = directory.path().join("eu-west-1/0001");
-    let compressed = folder.join("audit-eu-west-1-2026-11-24.jsonl.gz");
+    let folder = first_folder(directory.path());
+    let compressed = folder.join("audit-eu-west-1-2026-11-24.jsonl.zst");
     let mirror = MirrorDirectory::open(directory.path(), log().cluster()).unwrap();
     let compress = |unchanged_since| {
-        let limits = PlainLimits { unchanged_since, keep_bytes: None, allows_pieces: false };
+        let limits = PlainLimits { unchanged_since, keep_bytes: None };
         MirrorUpkeep::default().compress(&mirror, limits, &|| true).unwrap();
     };
     compress(SystemTime::UNIX_EPOCH);
@@ -132,10 +141,13 @@ fn a_mirror_refuses_a_second_writer_another_cluster_and_a_copy_that_was_cut() {
     assert!(matches!(MirrorDirectory::open(directory.path(), &other), Err(MirrorError::OtherCluster(_))));
     let first = MirrorDirectory::open(directory.path(), log().cluster()).unwrap();
     assert!(matches!(MirrorDirectory::open(directory.path(), log().cluster()), Err(MirrorError::InUse)));
-    let file = directory.path().join("eu-west-1/0001/audit-eu-west-1-2026-11-23.jsonl");
+    let file = first_folder(directory.path()).join("audit-eu-west-1-2026-11-23.jsonl");
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.lines().next().unwrap().to_owned() + "\n").unwrap();
-    assert!(matches!(first.region(log().region()), Err(MirrorError::Damaged)));
+    assert!(matches!(
+        first.region(log().region(), Default::default(), || crate::fixture::uuid(7)),
+        Err(MirrorError::Damaged)
+    ));
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Pieces within a day: how they are closed, and that readers and a start after a power cut see one log.
 
 use crate::fixture::{DAY, DAY_ONE, Node, append, decrypt, number, wait_until};
+use flate2::{Compression, GzBuilder};
 use kms_audit::{
     AuditLog, Filter, Follower, Found, Head, LogCopy, MemoryVolume, OpenError, PageBounds, PowerCut, Priority, Receipt,
     Search, Volume as _, tail,
 };
+use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -17,13 +19,6 @@ pub(crate) fn node() -> Node {
     node.options.piece_bytes = Some(PIECE_BYTES);
     node.options.compress_closed_days = true;
     node
-}
-
-/// Opens the log at format level 10.
-pub(crate) fn open(node: &Node) -> AuditLog {
-    let log = AuditLog::open(node.ports(), node.log.clone(), &node.options).unwrap();
-    log.allow_pieces();
-    log
 }
 
 /// Waits until every closed piece is compressed and has its summary.
@@ -49,7 +44,7 @@ pub(crate) fn found(node: &Node) -> Vec<Found> {
 }
 
 fn written(node: &Node) -> Vec<Found> {
-    let log = open(node);
+    let log = node.open();
     append_all(node, &log, 0..30);
     drop(log);
     found(node)
@@ -63,7 +58,7 @@ fn readers_see_the_same_records_at_the_same_positions_as_in_whole_days() {
     let node = node();
     assert_eq!(written(&node), expected);
 
-    let log = open(&node);
+    let log = node.open();
     wait_until_closed(&node);
     let files = node.files();
     assert_eq!((in_days.files().pieces().len(), files.days().len()), (3, 3));
@@ -88,22 +83,31 @@ fn readers_see_the_same_records_at_the_same_positions_as_in_whole_days() {
 }
 
 #[test]
-fn a_day_stays_one_file_until_pieces_are_allowed_and_older_days_then_get_summaries() {
-    let node = node();
-    let log = node.open();
-    append_all(&node, &log, 0..30);
-    wait_until("two days are compressed", || node.volume.read("audit-eu-west-1-2026-11-23.jsonl").is_none());
-    let names = ["-2026-11-22.jsonl.gz", "-2026-11-23.jsonl.gz", "-2026-11-24.jsonl", ".head"];
-    assert_eq!(node.volume.names().unwrap(), names.map(|name| format!("audit-eu-west-1{name}")));
+fn days_that_an_earlier_version_has_compressed_get_summaries() {
+    let node = Node::written("eu-west-1", 30);
+    let closed = node.files().pieces()[0];
+    let name = node.files().name(closed);
+    node.volume.put(&format!("{name}.gz"), &gzip_day(&node.volume.read(&name).unwrap()));
+    node.volume.remove(&name).unwrap();
+    let summary = name.replace(".jsonl", ".summary");
+    node.volume.remove(&summary).unwrap();
 
-    log.allow_pieces();
-    append_all(&node, &log, 30..31);
-    wait_until_closed(&node);
+    let log = node.open();
+    wait_until("the day has a summary", || node.volume.read(&summary).is_some());
     drop(log);
-    for name in ["22.summary", "23.summary", "24.summary", "24.jsonl.zst"] {
-        assert!(node.volume.read(&format!("audit-eu-west-1-2026-11-{name}")).is_some(), "{name}");
-    }
     assert!(node.verify().is_clean());
+}
+
+/// Returns a short day as versions before 0.5 have compressed it.
+fn gzip_day(day: &[u8]) -> Vec<u8> {
+    let index = |place: usize| {
+        let numbers = [day.len(), 1 << 20, place].map(|number| (number as u64).to_le_bytes()).concat();
+        let extra = [b"MA".as_slice(), &24_u16.to_le_bytes(), &numbers].concat();
+        GzBuilder::new().extra(extra).write(Vec::new(), Compression::default()).finish().unwrap()
+    };
+    let mut member = GzBuilder::new().write(index(index(0).len()), Compression::default());
+    member.write_all(day).unwrap();
+    member.finish().unwrap()
 }
 
 #[test]
@@ -130,8 +134,6 @@ fn run(node: &Node) -> Vec<(u64, Head)> {
         Err(OpenError::Io { .. }) => return Vec::new(),
         Err(other) => panic!("{other}"),
     };
-    log.allow_journal();
-    log.allow_pieces();
 
     let mut acknowledged = Vec::new();
     for number in 0..9 {
@@ -181,7 +183,7 @@ fn a_power_cut_at_any_step_of_closing_a_piece_loses_no_acknowledged_record() {
 fn check(node: &Node, acknowledged: &[(u64, Head)], what: &str) {
     let mut node = node.clone();
     node.options.known_heads = acknowledged.iter().map(|(_, head)| *head).collect();
-    let log = open(&node);
+    let log = node.open();
     append(&log, decrypt(1000, DAY_ONE + 2 * DAY));
     wait_until_closed(&node);
     drop(log);

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-/// Creates a log whose syncs are blocked, except those of opening it and of its first record.
+/// Creates a log without a journal whose syncs are blocked, except those of opening it and of its first record.
 fn gated_log(node: &Node) -> (AuditLog, Gate) {
     let (volume, gate) = gated(node.volume.clone());
     let mut ports = node.ports();
     ports.volume = Arc::new(volume);
     // Head file, first slot, first record, second slot.
     gate.release(4);
-    let log = AuditLog::open(ports, node.log.clone(), &node.options).unwrap();
+    let options = kms_audit::WriterOptions { journal_bytes: 0, ..node.options.clone() };
+    let log = AuditLog::open(ports, node.log.clone(), &options).unwrap();
     assert_eq!(gate.entered.try_iter().count(), 4);
     (log, gate)
 }

@@ -3,7 +3,7 @@
 use crate::archiving::tree;
 use crate::fixture::{Node, log};
 use crate::layout::{archive_all, catalogue, findings, read, signing_node};
-use crate::pieces::{append_all, found, open, wait_until_closed};
+use crate::pieces::{append_all, found, wait_until_closed};
 use kms_audit::{
     Days, DiskVolume, Entry, Event, Filter, GapCause, LogFiles, MemoryVolume, MirrorDirectory, Piece, Search, Tree,
 };
@@ -51,11 +51,14 @@ impl Split {
     fn of(rounds: &[Round]) -> Self {
         let (node, mirror) = (signing_node(), tempfile::tempdir().unwrap());
         let archives = [MemoryVolume::new(), MemoryVolume::new()];
-        let mut copy = MirrorDirectory::open(mirror.path(), log().cluster()).unwrap().region(log().region()).unwrap();
+        let mut copy = MirrorDirectory::open(mirror.path(), log().cluster())
+            .unwrap()
+            .region(log().region(), Default::default(), || crate::fixture::uuid(7))
+            .unwrap();
         let mut whole = BTreeMap::new();
         let mut remember = || whole.extend(found(&node).into_iter().map(|it| (it.event.head.sequence, it.text)));
 
-        let mut writer = open(&node);
+        let mut writer = node.open();
         let mut written = 0;
         for round in rounds {
             append_all(&node, &writer, written..written + round.records);
@@ -73,7 +76,7 @@ impl Split {
             }
             if round.restarts {
                 drop(writer);
-                writer = open(&node);
+                writer = node.open();
             }
         }
         drop(writer);

@@ -1,8 +1,8 @@
 //! Pieces that are archived or expire while their day runs, on a Region and on a mirror.
 
-use crate::archiving::{day, flat, notes, tree, verified, with_archive};
+use crate::archiving::{day, folder_in, notes, notes_in, place_of, tree, verified, with_archive};
 use crate::fixture::{DAY, DAY_ONE, Keys, Node, RealKey, decrypt, log, region, uuid};
-use crate::pieces::{append_all, found, node, open, wait_until_closed};
+use crate::pieces::{append_all, found, node, wait_until_closed};
 use kms_audit::{
     Archive, ArchiveError, ArchiveNote, AuditError, AuditLog, Destination, Evidence, Flaw, LogFiles, MemoryVolume,
     MirrorDirectory, MirrorRetention, MirrorUpkeep, Moved, PowerCut, Priority, Report, Retention, SignedArchiveNote,
@@ -26,7 +26,7 @@ fn remove_old(node: &Node, log: &AuditLog, destination: Destination<'_>) -> Resu
 }
 
 fn archive_all(log: &AuditLog, to: &MemoryVolume) -> Result<Option<Moved>, ArchiveError> {
-    log.archive(Archive { to: flat(&tree(to)), before: day(99), continues: &|| true, copied: &|_| () })
+    log.archive(Archive { to: place_of(&tree(to)), before: day(99), continues: &|| true, copied: &|_| () })
 }
 
 fn clean(node: &Node, files: &LogFiles) -> Report {
@@ -44,9 +44,9 @@ fn stored_bytes(node: &Node) -> u64 {
 fn the_log_stays_within_its_limit_with_one_note_a_day_and_verifies_after_each_removal() {
     let archive = MemoryVolume::new();
     let root = tree(&archive);
-    for destination in [Destination::Archive(flat(&root)), Destination::Expiry] {
+    for destination in [Destination::Archive(place_of(&root)), Destination::Expiry] {
         let node = bounded();
-        let log = open(&node);
+        let log = node.open();
         for number in 0..48 {
             append_all(&node, &log, number..number + 1);
             wait_until_closed(&node);
@@ -64,21 +64,17 @@ fn the_log_stays_within_its_limit_with_one_note_a_day_and_verifies_after_each_re
         assert!(notes.iter().all(|signed| signed.note.has_expired() == has_expired));
         if !has_expired {
             assert_eq!(clean(&node, &with_archive(&node, &archive)).records, 49);
-            assert_eq!(archive_notes(&archive, &node.log).unwrap(), notes);
+            assert_eq!(notes_in(&archive, &node), notes);
         }
     }
 }
 
 #[test]
-fn nothing_is_removed_before_its_age_or_below_format_level_ten() {
+fn nothing_is_removed_before_its_age() {
     let mut node = node();
     node.options.retention = Retention { keep_bytes: None, keep_days: Some(1) };
     let log = node.open();
     append_all(&node, &log, 0..48);
-    remove_old(&node, &log, Destination::Expiry).unwrap();
-    assert_eq!(node.files().days().len(), 4);
-
-    log.allow_pieces();
     remove_old(&node, &log, Destination::Expiry).unwrap();
     assert_eq!(node.files().days(), [day(2), day(3)]);
     assert!(clean(&node, &node.files()).archived[0].to_string().ends_with("(2026-11-22 to 2026-11-23) have expired"));
@@ -87,7 +83,7 @@ fn nothing_is_removed_before_its_age_or_below_format_level_ten() {
 #[test]
 fn a_piece_that_disappears_without_a_note_stays_a_finding_after_its_neighbours_expire() {
     let node = bounded();
-    let log = open(&node);
+    let log = node.open();
     append_all(&node, &log, 0..36);
     wait_until_closed(&node);
     node.volume.remove(&(node.files().name(node.files().pieces()[1]) + ".zst")).unwrap();
@@ -104,7 +100,7 @@ fn a_piece_that_disappears_without_a_note_stays_a_finding_after_its_neighbours_e
 #[test]
 fn the_other_pieces_of_a_day_are_read_when_the_archive_lacks_one() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     append_all(&node, &log, 0..24);
     let archive = MemoryVolume::new();
     archive_all(&log, &archive).unwrap();
@@ -113,7 +109,7 @@ fn the_other_pieces_of_a_day_are_read_when_the_archive_lacks_one() {
     let files = with_archive(&node, &archive);
     let without = |index: usize| {
         let copy = archive.after_kill();
-        copy.remove(&(files.name(files.pieces()[index]) + ".zst")).unwrap();
+        folder_in(&copy, &node).remove(&(files.name(files.pieces()[index]) + ".zst")).unwrap();
         with_archive(&node, &copy)
     };
     let report = clean(&node, &without(0));
@@ -127,7 +123,7 @@ fn the_other_pieces_of_a_day_are_read_when_the_archive_lacks_one() {
 #[test]
 fn a_search_learns_whether_records_of_its_period_were_removed() {
     let node = node();
-    let log = open(&node);
+    let log = node.open();
     append_all(&node, &log, 0..5);
     assert_eq!(node.files().removed_before(None).unwrap(), None);
 
@@ -144,7 +140,7 @@ fn a_search_learns_whether_records_of_its_period_were_removed() {
 fn pieces_that_expire_while_the_log_is_verified_are_no_finding() {
     // The second round has a note from before the verification, which a later one includes.
     let node = bounded();
-    let log = open(&node);
+    let log = node.open();
     for numbers in [0..20, 20..23] {
         append_all(&node, &log, numbers);
         wait_until_closed(&node);
@@ -162,9 +158,10 @@ fn pieces_that_expire_while_the_log_is_verified_are_no_finding() {
 #[test]
 fn a_disk_without_any_free_space_is_freed_by_archiving_the_open_piece() {
     let mut node = node();
+    node.options.journal_bytes = 0;
     node.options.piece_bytes = Some(u64::MAX);
     node.options.interval = std::time::Duration::from_millis(5);
-    let log = open(&node);
+    let log = node.open();
     append_all(&node, &log, 0..11);
     log.keep_space_for_notes().unwrap();
     node.volume.set_capacity(Some(node.volume.used()));
@@ -176,7 +173,7 @@ fn a_disk_without_any_free_space_is_freed_by_archiving_the_open_piece() {
     crate::fixture::wait_until("requests are recorded", || log.append(decrypt(12, DAY_ONE), Priority::Request).is_ok());
     drop(log);
 
-    drop(open(&node));
+    drop(node.open());
     assert_eq!(clean(&node, &with_archive(&node, &archive)).first, Some(1));
 }
 
@@ -184,7 +181,7 @@ fn a_disk_without_any_free_space_is_freed_by_archiving_the_open_piece() {
 fn a_power_cut_at_any_step_of_a_removal_leaves_a_log_that_opens_and_verifies() {
     let prepared = || {
         let node = node();
-        let log = open(&node);
+        let log = node.open();
         let archive = MemoryVolume::new();
         append_all(&node, &log, 0..2);
         archive_all(&log, &archive).unwrap();
@@ -207,7 +204,7 @@ fn a_power_cut_at_any_step_of_a_removal_leaves_a_log_that_opens_and_verifies() {
         for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced, PowerCut::Tears(step), PowerCut::Tears(!step)] {
             let node = node.on(node.volume.after(cut));
             let archive = archive.after(cut);
-            let log = open(&node);
+            let log = node.open();
             for _ in 0..2 {
                 clean(&node, &node.files());
                 let whole = clean(&node, &with_archive(&node, &archive));
@@ -235,13 +232,13 @@ fn a_mirror_archives_old_days_with_a_note_that_explains_no_gap_in_the_region() {
     let lines: Vec<String> = found(&source).into_iter().map(|found| found.text).collect();
     let [root, archive] = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let directory = MirrorDirectory::open(root.path(), log().cluster()).unwrap();
-    directory.region(log().region()).unwrap().add(&lines[..30], false).unwrap();
+    directory.region(log().region(), Retention::default(), || uuid(7)).unwrap().add(&lines[..30], false).unwrap();
 
     let old = MirrorRetention {
         retention: Retention { keep_bytes: None, keep_days: Some(0) },
         archive: Some(archive.path()),
         keys: &RealKey::of(1).known(),
-        draw: Some(|| uuid(7)),
+        draw: || uuid(7),
         now: Timestamp::from_millis(DAY_ONE + 9 * DAY),
         sign: &sign_for_mirror,
     };
@@ -253,7 +250,7 @@ fn a_mirror_archives_old_days_with_a_note_that_explains_no_gap_in_the_region() {
     assert_eq!(upkeep.remove_old(&directory, old, &|| true).unwrap(), []);
 
     // The piece with the last record stays, so the mirror resumes in the same folder.
-    directory.region(log().region()).unwrap().add(&lines[30..], false).unwrap();
+    directory.region(log().region(), Retention::default(), || uuid(7)).unwrap().add(&lines[30..], false).unwrap();
     let [copy] = MirrorDirectory::logs(root.path()).unwrap().try_into().unwrap();
     assert_eq!(copy.files.days(), [day(2)]);
     assert_eq!(MirrorDirectory::logs(archive.path()).unwrap()[0].files.days(), [day(0), day(1)]);

@@ -1,7 +1,7 @@
 //! Summaries: searches give the same answers with them and read less, and verification finds a wrong one.
 
 use crate::fixture::{DAY, DAY_ONE, Node, account, alice, append, decrypt, region, uuid};
-use crate::pieces::{append_all, found, open, wait_until_closed};
+use crate::pieces::{append_all, found, wait_until_closed};
 use kms_audit::{
     ApiCall, AttributeKey, Elements, Filter, Flaw, Found, HistoryQuery, Identity, LookupAttribute, Member,
     MemoryVolume, Operation, Outcome, PageBounds, Priority, ReadLine, Record, RequestOrigin, Resource, Search,
@@ -63,7 +63,7 @@ fn summarised() -> Node {
         let mut node = Node::new();
         node.options.piece_bytes = Some(1_400_000);
         node.options.compress_closed_days = true;
-        let log = open(&node);
+        let log = node.open();
         for number in 0..RECORDS {
             append(&log, call(number));
         }
@@ -180,7 +180,7 @@ fn a_search_stops_at_its_end_but_finds_records_after_a_clock_that_was_ahead() {
 #[test]
 fn a_wrong_or_damaged_summary_is_a_finding_and_a_deleted_one_is_built_again() {
     let node = crate::pieces::node();
-    let log = open(&node);
+    let log = node.open();
     append_all(&node, &log, 12..36);
     wait_until_closed(&node);
     drop(log);
@@ -200,7 +200,7 @@ fn a_wrong_or_damaged_summary_is_a_finding_and_a_deleted_one_is_built_again() {
 
     node.volume.remove(&names[2]).unwrap();
     assert!(node.verify().is_clean());
-    let _log = open(&node);
+    let _log = node.open();
     wait_until_closed(&node);
     assert_eq!(node.volume.read(&names[2]), Some(right));
 }

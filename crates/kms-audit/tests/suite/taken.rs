@@ -37,7 +37,9 @@ fn files(directory: &Path) -> LogFiles {
 #[test]
 fn no_later_record_is_lost_the_fault_is_recorded_and_the_log_opens_again() {
     for (at, (change, keeps_all)) in CHANGES.into_iter().enumerate() {
-        let (node, directory) = (Node::new(), tempfile::tempdir().unwrap());
+        let (mut node, directory) = (Node::new(), tempfile::tempdir().unwrap());
+        // A journal would bring the first record back.
+        node.options.journal_bytes = 0;
         let writer = open(&node, directory.path());
         let before = append(&writer, decrypt(1, DAY_ONE));
         let mut follower = Follower::after(&files(directory.path()), None, &[before]).unwrap();
@@ -80,7 +82,6 @@ fn an_idle_writer_notices_it_too() {
 fn records_that_only_the_journal_has_synced_survive_a_truncation() {
     let (node, directory) = (Node::new(), tempfile::tempdir().unwrap());
     let writer = open(&node, directory.path());
-    writer.allow_journal();
     append(&writer, decrypt(1, DAY_ONE));
     std::fs::write(directory.path().join(FILE), "").unwrap();
     append(&writer, decrypt(2, DAY_ONE));

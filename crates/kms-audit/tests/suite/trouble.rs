@@ -35,7 +35,9 @@ fn recorded(outcome: Result<Receipt, AuditError>) -> bool {
 
 #[test]
 fn a_full_disk_refuses_requests_records_operators_and_recovers_automatically() {
-    let node = node();
+    // A journal would have room for more requests.
+    let mut node = node();
+    node.options.journal_bytes = 0;
     let log = node.open();
     append(&log, decrypt(1, DAY_ONE));
     fill(&node.volume);
@@ -147,8 +149,8 @@ fn a_failed_sync_is_not_repaired_by_a_later_one() {
     append(&log, decrypt(3, DAY_ONE));
     let node = node.on(node.volume.after(PowerCut::LosesUnsynced));
     drop(log);
-    assert_eq!(node.numbers(), [1, 3]);
     drop(node.open());
+    assert_eq!(node.numbers(), [1, 3]);
     assert!(node.verify().is_clean());
 }
 

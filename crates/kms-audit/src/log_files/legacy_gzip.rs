@@ -1,5 +1,5 @@
-//! A day as a gzip file (RFC 1952) that `zcat` can print and that can be read from any offset. Days are closed in this
-//! form below format level 10.
+//! A day as a gzip file (RFC 1952) that `zcat` can print and that can be read from any offset. Versions before 0.5 closed
+//! days in this form. **The reader is frozen.**
 //!
 //! The day is divided into blocks of equal length, each compressed as a gzip member. Before them is an empty member,
 //! whose extra field lists the offsets of the others in little-endian order:
@@ -12,11 +12,9 @@
 
 use super::{BLOCK, length};
 use crate::VolumeFile;
-use crate::volume::{Appender, FileFrom};
+use crate::volume::FileFrom;
 use flate2::bufread::GzDecoder;
-use flate2::write::GzEncoder;
-use flate2::{Compression, GzBuilder};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, BufReader, Read};
 use std::sync::Arc;
 
 /// Identifies the subfield with the list.
@@ -25,8 +23,6 @@ const SUBFIELD: [u8; 2] = *b"MA";
 const BLOCKS_MAX: u64 = 8_000;
 /// DEFLATE yields at most this many bytes for one: a match of 258 bytes takes two bits.
 const EXPANSION_MAX: u64 = 1_032;
-/// Bytes that are read and compressed at once.
-const CHUNK: usize = 256 * 1024;
 
 /// The positions of a day's blocks.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,22 +36,6 @@ struct Index {
 }
 
 impl Index {
-    /// Creates the index of a day before its compression, with zeros as offsets. It has the length of the final one.
-    fn new(length: u64) -> Self {
-        let block = block_length(length);
-        let places = (0..length.div_ceil(block)).map(|_| 0).collect();
-        Self { length, block, places }
-    }
-
-    /// Returns the first member of the file.
-    fn member(&self) -> io::Result<Vec<u8>> {
-        let numbers = [self.length, self.block].into_iter().chain(self.places.iter().copied());
-        let numbers: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
-        let length = u16::try_from(numbers.len()).map_err(io::Error::other)?.to_le_bytes();
-        let extra = [SUBFIELD.as_slice(), &length, &numbers].concat();
-        GzBuilder::new().extra(extra).write(Vec::new(), Compression::default()).finish()
-    }
-
     /// Parses the extra field of a file with this length; `None` if it has no list or an impossible one.
     ///
     /// Readers step over damaged blocks, so their time depends on the lengths that the list declares.
@@ -79,36 +59,6 @@ impl Index {
 /// Returns the length of the blocks of a day.
 fn block_length(day_length: u64) -> u64 {
     BLOCK.max(day_length.div_ceil(BLOCKS_MAX))
-}
-
-/// Compresses a day into an empty file. Calls `may_continue` before each 256 KiB, and returns its error.
-///
-/// # Errors
-/// Errors of reading and writing, and that of `may_continue`.
-pub(crate) fn compress(
-    day: &dyn VolumeFile,
-    to: &mut dyn VolumeFile,
-    may_continue: &dyn Fn() -> io::Result<()>,
-) -> io::Result<()> {
-    let mut index = Index::new(day.length()?);
-    let mut out = Appender { end: length(index.member()?.len()), file: to };
-    let mut buffer = vec![0; CHUNK];
-    let mut at = 0_u64;
-    for place in &mut index.places {
-        *place = out.end;
-        let end = at.saturating_add(index.block).min(index.length);
-        let mut member = GzEncoder::new(&mut out, Compression::default());
-        while at < end {
-            may_continue()?;
-            let wanted = usize::try_from(end - at).unwrap_or(usize::MAX).min(CHUNK);
-            let read = day.read_at(buffer.get_mut(..wanted).unwrap_or_default(), at)?;
-            let chunk = buffer.get(..read).filter(|chunk| !chunk.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?;
-            member.write_all(chunk)?;
-            at += length(chunk.len());
-        }
-        member.finish()?;
-    }
-    out.file.write_at(&index.member()?, 0)
 }
 
 /// A compressed day, read like a plain file in bounded memory.
@@ -139,7 +89,7 @@ impl CompressedDay {
     /// Opens a file.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if [`compress`] did not write it, and errors of reading.
+    /// [`io::ErrorKind::InvalidData`] if Meridian did not write it, and errors of reading.
     pub(crate) fn open(file: Box<dyn VolumeFile>, name: &str) -> io::Result<Self> {
         let file: Arc<dyn VolumeFile> = Arc::from(file);
         let end = file.length()?;

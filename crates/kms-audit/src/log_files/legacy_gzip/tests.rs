@@ -2,7 +2,28 @@
 
 use super::*;
 use crate::{MemoryVolume, RecordHash, Volume as _};
+use flate2::write::GzEncoder;
+use flate2::{Compression, GzBuilder};
 use sha2::{Digest as _, Sha256};
+use std::io::Write as _;
+
+impl Index {
+    /// Creates the index of a day before its compression, with zeros as offsets. It has the length of the final one.
+    fn new(length: u64) -> Self {
+        let block = block_length(length);
+        let places = (0..length.div_ceil(block)).map(|_| 0).collect();
+        Self { length, block, places }
+    }
+
+    /// Returns the first member of the file.
+    fn member(&self) -> io::Result<Vec<u8>> {
+        let numbers = [self.length, self.block].into_iter().chain(self.places.iter().copied());
+        let numbers: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
+        let length = u16::try_from(numbers.len()).map_err(io::Error::other)?.to_le_bytes();
+        let extra = [SUBFIELD.as_slice(), &length, &numbers].concat();
+        GzBuilder::new().extra(extra).write(Vec::new(), Compression::default()).finish()
+    }
+}
 
 /// Returns text that compresses like records, because most of it repeats.
 fn text(lines: usize) -> Vec<u8> {
@@ -11,11 +32,21 @@ fn text(lines: usize) -> Vec<u8> {
     (0..lines).map(line).collect::<String>().into_bytes()
 }
 
+/// Compresses a day as the earlier versions did.
 fn compressed(day: &[u8]) -> MemoryVolume {
+    let mut index = Index::new(length(day.len()));
+    let start = index.member().unwrap().len();
+    let mut members = Vec::new();
+    for (place, block) in index.places.iter_mut().zip(day.chunks(usize::try_from(index.block).unwrap())) {
+        *place = length(start + members.len());
+        let mut member = GzEncoder::new(&mut members, Compression::default());
+        member.write_all(block).unwrap();
+        member.finish().unwrap();
+    }
+
     let volume = MemoryVolume::new();
     volume.put("day", day);
-    let mut to = volume.open_or_create("day.gz").unwrap();
-    compress(&*volume.open("day").unwrap(), &mut *to, &|| Ok(())).unwrap();
+    volume.put("day.gz", &[index.member().unwrap(), members].concat());
     volume
 }
 
