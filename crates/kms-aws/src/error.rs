@@ -158,9 +158,12 @@ impl ErrorRow {
             E::InvalidImportToken => Self::caller("InvalidImportTokenException"),
             E::ExpiredImportToken => Self::caller("ExpiredImportTokenException"),
             E::DryRun => Self::caller("DryRunOperationException"),
-            E::DependencyTimeout | E::OutcomeUnknown | E::NoBackup | E::Restoring | E::StaleStore => {
-                Self::service("DependencyTimeoutException", StatusCode::SERVICE_UNAVAILABLE)
-            }
+            E::DependencyTimeout
+            | E::OutcomeUnknown
+            | E::NoBackup
+            | E::UnfinishedUpgrade
+            | E::Restoring
+            | E::StaleStore => Self::service("DependencyTimeoutException", StatusCode::SERVICE_UNAVAILABLE),
             E::KeyUnavailable => Self::service("KeyUnavailableException", StatusCode::INTERNAL_SERVER_ERROR),
             E::Throttled => Self::service("ThrottlingException", StatusCode::BAD_REQUEST),
             E::Internal => Self::service("KMSInternalException", StatusCode::INTERNAL_SERVER_ERROR),

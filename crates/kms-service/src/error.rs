@@ -163,6 +163,11 @@ pub enum KmsError {
         "This Region accepts no new keys or key material while it cannot write its backup folder. You can retry the request."
     )]
     NoBackup,
+    /// The format level in force does not allow the change (`DependencyTimeoutException`).
+    #[error(
+        "The cluster is being upgraded, and accepts this change once an operator has run `meridian upgrade finish`."
+    )]
+    UnfinishedUpgrade,
     /// The Region lacks changes that its backup folder has, so it cannot say that something does not exist
     /// (`DependencyTimeoutException`).
     #[error("This Region has not restored all changes from its backup folder yet. You can retry the request.")]

@@ -17,8 +17,8 @@ pub use entity::{AccountDirectory, Entity, EntityKind, EntityName, PolicyUsage};
 use crate::identity_admin::refused;
 use crate::{Action, AuditDetails, Caller, Identity, IdentityError, Service};
 use futures::lock::Mutex;
+use kms_core::control::Refusal;
 use kms_core::control::identity::{AccessKeyEntry, DirectoryEdit, IdentityBody, IdentityChange};
-use kms_core::control::{FormatLevel, Refusal};
 use kms_crypto::SecretAccessKey;
 use kms_types::{AccessKeyId, AccountId};
 use plan::Planner;
@@ -163,7 +163,6 @@ impl Service {
         name: &EntityName,
         change: Change,
     ) -> Result<Changed, IdentityError> {
-        self.check_upgrade_is_finished()?;
         self.change_if(account, name, change, &AuditDetails::default(), &|_, _| Ok(())).await
     }
 
@@ -172,18 +171,10 @@ impl Service {
     /// # Errors
     /// [`IdentityError`].
     pub async fn switch_iam_api(&self, enabled: bool) -> Result<(), IdentityError> {
-        self.check_upgrade_is_finished()?;
         // It depends on no state, and a stream of changes must not keep an operator from switching the API off.
         let body = IdentityBody::Edit { seen: u64::MAX, edit: DirectoryEdit::Put(IdentityChange::PutIamApi(enabled)) };
         let outcome = self.propose_identity_for(&AuditDetails::default(), body).await?;
         outcome.map_err(|refusal| refused("IAM API", &refusal))
-    }
-
-    fn check_upgrade_is_finished(&self) -> Result<(), IdentityError> {
-        if self.published().read(|_, control| control.format_level()) >= FormatLevel::COPIES {
-            return Ok(());
-        }
-        Err(IdentityError::Limit(crate::ControlLogError::EarlierVersions.to_string()))
     }
 
     async fn change_if(

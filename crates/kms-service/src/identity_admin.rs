@@ -10,7 +10,7 @@ pub(crate) use roles::check_session_seconds;
 
 use crate::{AuditDetails, Change, Changed, Entity, EntityKind, EntityName, KmsError, NewEntity, Service};
 use kms_core::control::identity::{AccessKeyEntry, IdentityBody, PrincipalChange, PrincipalEntry, RecipientBoxes};
-use kms_core::control::{ControlBody, ControlState, FormatLevel, Refusal, RegionEntry, RegionRole};
+use kms_core::control::{ControlBody, ControlState, Refusal, RegionEntry, RegionRole};
 use kms_crypto::SecretAccessKey;
 use kms_policy::{DOCUMENT_BYTES_MAX, DocumentKind, PolicyDocument, PolicyError};
 use kms_types::{AccessKeyId, IamPath, PrincipalId};
@@ -52,6 +52,9 @@ pub enum IdentityError {
     /// The cluster has not raised its format level yet, which a new one does within a second.
     #[error("the cluster has only just been created, or its upgrade is not finished; try again")]
     Starting,
+    /// The format level in force does not allow the change.
+    #[error("{}", crate::ControlLogError::EarlierVersions)]
+    UnfinishedUpgrade,
     /// The Region cannot reach a majority.
     #[error("no majority of Regions is within reach; it is not known whether the change took effect")]
     NoMajority,
@@ -129,11 +132,6 @@ impl Service {
         user: PrincipalId,
         kind: AccessKeyKind,
     ) -> Result<(Arc<AccessKeyEntry>, SecretAccessKey), IdentityError> {
-        let level = self.published().read(|_, control| control.format_level());
-        // Version 0.2 would accept the key on its API.
-        if kind == AccessKeyKind::Xks && level < kms_core::control::FormatLevel::STAMPS {
-            return Err(IdentityError::Starting);
-        }
         self.change_user(&user, Change::CreateAccessKey(kind)).await?.access_key.ok_or(IdentityError::Internal)
     }
 
@@ -191,11 +189,12 @@ impl Service {
     ) -> Result<Result<(), Refusal>, IdentityError> {
         self.propose(details, ControlBody::Identity(body)).await.map_err(|error| match error {
             KmsError::DependencyTimeout | KmsError::OutcomeUnknown => IdentityError::NoMajority,
+            KmsError::UnfinishedUpgrade => IdentityError::UnfinishedUpgrade,
             _ => IdentityError::Internal,
         })
     }
 
-    /// Checks a new policy, and that every member stores and applies it. Returns it with the text to store.
+    /// Checks a new policy. Returns it with the text to store.
     pub(crate) fn checked_document(
         &self,
         text: &str,
@@ -207,18 +206,9 @@ impl Service {
             text = text.lines().map(str::trim_ascii).collect::<Vec<_>>().join("\n");
         }
         let document = PolicyDocument::parse(&text, kind)?;
-        let level = self.published().read(|_, control| control.format_level());
-        let (size, limit) = (text.len(), level.directory_policy_bytes_max());
+        let (size, limit) = (text.len(), kms_types::limits::DIRECTORY_POLICY_BYTES_MAX);
         if size > limit {
-            return Err(IdentityError::Limit(format!(
-                "the policy has {size} bytes, and the limit is {limit} bytes until `meridian upgrade finish` has run"
-            )));
-        }
-        if let Some(key) = document.new_guard().filter(|_| level < FormatLevel::COPIES) {
-            return Err(IdentityError::Limit(format!(
-                "Regions of the earlier version would ignore the condition on {key}; upgrade them, run `meridian \
-                 upgrade finish`, and put the policy again"
-            )));
+            return Err(IdentityError::Limit(format!("the policy has {size} bytes, and the limit is {limit} bytes")));
         }
         Ok((document, text))
     }

@@ -49,8 +49,8 @@ pub enum ControlLogError {
     /// The node is shutting down or has stopped after a fault.
     #[error("the control log of this Region has stopped")]
     Stopped,
-    /// The command needs a higher format level than the one in force, because a member may run a version that cannot
-    /// read it. Nothing was sent. The caller can retry once an operator has finished the upgrade.
+    /// The command needs a higher format level than the one in force, which a member may be unable to read, or
+    /// the cluster is being migrated. Nothing was sent. The caller can retry once an operator has finished the upgrade.
     #[error(
         "this change is possible once the upgrade of the cluster is finished: update every Region, then run `meridian \
          upgrade finish`"
@@ -70,7 +70,8 @@ impl From<ControlLogError> for KmsError {
     fn from(error: ControlLogError) -> Self {
         match error {
             ControlLogError::NoMajority { sent: true } => Self::OutcomeUnknown,
-            ControlLogError::NoMajority { sent: false } | ControlLogError::EarlierVersions => Self::DependencyTimeout,
+            ControlLogError::NoMajority { sent: false } => Self::DependencyTimeout,
+            ControlLogError::EarlierVersions => Self::UnfinishedUpgrade,
             ControlLogError::Stopped => Self::Internal,
         }
     }
@@ -128,6 +129,9 @@ pub enum RegionalLogError {
     /// The Region's store is being given up, so new key material would be lost with it.
     #[error("This Region's node is being removed or replaced, and accepts no new key material.")]
     Leaving,
+    /// The cluster is new or is being migrated, and accepts no change yet.
+    #[error(transparent)]
+    BelowFloor(ControlLogError),
     /// The store has failed or the node is shutting down.
     #[error("the store of this Region has stopped")]
     Storage,

@@ -9,7 +9,7 @@ mod shared;
 pub use shared::RestoredItem;
 
 use crate::{AuditDetails, KmsError, Progress, RegionalLogError, Service};
-use kms_core::control::{FormatLevel, Refusal, SealedBox};
+use kms_core::control::{Refusal, SealedBox};
 use kms_core::recovery::backup::KeyBackup;
 use kms_core::recovery::merge::stamp_time;
 use kms_core::recovery::restore::{
@@ -105,14 +105,8 @@ impl Restore<'_> {
         let is_new = |(removal, stamp): &&(Removal, Stamp)| {
             !matches!(removal, Removal::Grant(..)) || self.stored_tombstone(removal) < Some(*stamp)
         };
-        let mut new: Vec<_> = removals.iter().filter(is_new).cloned().collect();
-        self.service.published().read(|regional, control| {
-            if control.format_level() < FormatLevel::STABLE {
-                // The previous release could not open the store any more.
-                new.retain(|(removal, _)| !matches!(removal, Removal::Departure(_)));
-            }
-            self.restorer.plan_removals(&new, regional)
-        })
+        let new: Vec<_> = removals.iter().filter(is_new).cloned().collect();
+        self.service.published().read(|regional, _| self.restorer.plan_removals(&new, regional))
     }
 
     /// A plan can ignore a failure of the store: the regional log reads the tombstone again, and refuses the merge then.

@@ -331,6 +331,7 @@ impl Service {
     pub(crate) async fn submit_for(&self, body: RegionalBody) -> Result<RegionalOutcome, KmsError> {
         self.regional().submit(body).await.map_err(|error| match error {
             RegionalLogError::Leaving => KmsError::UnsupportedOperation(Some(RegionalLogError::Leaving.to_string())),
+            RegionalLogError::BelowFloor(error) => error.into(),
             RegionalLogError::Busy => KmsError::Throttled,
             RegionalLogError::NoBackup => KmsError::NoBackup,
             RegionalLogError::Storage => KmsError::Internal,

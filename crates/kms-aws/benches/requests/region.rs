@@ -5,7 +5,7 @@ use kms_audit::{
     SignerError, Uuid, WriterOptions, WriterPorts,
 };
 use kms_aws::{Api, EventHistory, FiguresFault, HistoryFault, KeyFigures, KnownMetrics, Principal, Principals};
-use kms_core::control::{ControlBody, ProposalId};
+use kms_core::control::{ControlBody, ControlChange, FormatLevel, ProposalId};
 use kms_core::regional::{
     RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState, Removal, Stamp,
 };
@@ -36,6 +36,7 @@ const MILLIS: u64 = 1_440_938_160_000;
 pub(crate) fn api() -> Api {
     let region = RegionName::parse(REGION).unwrap();
     let published = Arc::new(PublishedState::new(Partition::Aws, region.clone()));
+    published.absorb_control(&[ControlChange::PutFormatLevel(FormatLevel::LATEST)]);
     let entropy: Arc<dyn Entropy> = Arc::new(Counter::default());
     let regional = Arc::new(Memory { published: Arc::clone(&published), rows: Mutex::default() });
     let kek = RegionKek::generate(KekEpoch(1), entropy.as_ref()).unwrap();
@@ -100,7 +101,6 @@ impl Audit {
             ..WriterOptions::default()
         };
         let log = AuditLog::open(ports, LogName::new(ClusterId::parse("bench").unwrap(), region), &options).unwrap();
-        log.allow_journal();
         Self { log, _directory: directory }
     }
 }

@@ -146,6 +146,7 @@ fn temporary_and_internal_errors_are_retryable() {
     for (error, status, code) in [
         (KmsError::DependencyTimeout, 503, "DependencyTimeoutException"),
         (KmsError::NoBackup, 503, "DependencyTimeoutException"),
+        (KmsError::UnfinishedUpgrade, 503, "DependencyTimeoutException"),
         (KmsError::Restoring, 503, "DependencyTimeoutException"),
         (KmsError::StaleStore, 503, "DependencyTimeoutException"),
         (KmsError::OutcomeUnknown, 503, "DependencyTimeoutException"),

@@ -54,7 +54,9 @@ impl IamFault {
             Self::Identity(E::Invalid(_)) => ("InvalidInput", StatusCode::BAD_REQUEST),
             Self::Identity(E::Denied(_)) => ("AccessDenied", StatusCode::FORBIDDEN),
             Self::Identity(E::Busy) => ("Throttling", StatusCode::BAD_REQUEST),
-            Self::Identity(E::NoMajority | E::Starting) => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),
+            Self::Identity(E::NoMajority | E::Starting | E::UnfinishedUpgrade) => {
+                ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE)
+            }
             Self::Identity(E::Internal) => ("ServiceFailure", StatusCode::INTERNAL_SERVER_ERROR),
         }
     }

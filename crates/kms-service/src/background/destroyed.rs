@@ -3,8 +3,6 @@
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
-use kms_core::control::FormatLevel;
-use kms_core::recovery::behind;
 use kms_core::regional::{RegionalBody, Removal, Stamp, TOMBSTONES_KEPT_FOR};
 use kms_types::Timestamp;
 
@@ -24,26 +22,6 @@ impl Service {
     /// Returns a [`KmsError`] when the store fails.
     pub fn tombstones_dropped_before(&self) -> Result<Option<Stamp>, KmsError> {
         self.regional().revoked_grant(&Removal::Tombstones).or(Err(KmsError::Internal))
-    }
-
-    /// Stores the tombstones that a lower format level could not hold. `completed` is the last level for which this was done.
-    ///
-    /// # Errors
-    /// Returns a [`KmsError`] when the regional log fails. Call again then.
-    pub async fn complete_tombstones(&self, completed: &mut Option<FormatLevel>) -> Result<(), KmsError> {
-        let published = self.published();
-        let level = published.read(|_, control| control.format_level());
-        if published.may_be_behind() || *completed == Some(level) {
-            return Ok(());
-        }
-
-        let region = published.region();
-        for command in published.read(|regional, control| behind::lacking_tombstones(region, regional, control)) {
-            self.local(command).await?;
-            tracing::info!("the store has taken tombstones from the control log");
-        }
-        *completed = Some(level);
-        Ok(())
     }
 
     /// Drops tombstones that have been kept for long enough. Returns [`Progress::Waiting`] if there may be more.

@@ -37,8 +37,7 @@ impl Service {
                  hold the key are asked to seal it again"
             );
         }
-        let level = self.published().read(|_, control| control.format_level());
-        let report = set.report_unopened(self.region(), materials.clone(), level).ok_or(KmsError::Internal)?;
+        let report = set.report_unopened(self.region(), materials.clone()).ok_or(KmsError::Internal)?;
         let reported = self.shared(&AuditDetails::default(), report).await;
         if !matches!(reported, Ok(Progress::Quiet)) {
             self.unopened().forget(key_id, &materials);
@@ -48,16 +47,19 @@ impl Service {
 
     /// Returns the command that corrects what the control log says about this Region's boxes.
     pub(super) fn corrected_report(&self, key_id: &KeyId) -> Option<ControlBody> {
-        let (set, line, record, level) = self.published().read(|regional, control| {
+        let (set, line, record) = self.published().read(|regional, control| {
+            if control.is_below_floor() {
+                return None;
+            }
             let (set, line) = (control.key_set(key_id)?, control.region(self.region())?);
-            Some((Arc::clone(set), Arc::clone(line), regional.key(key_id).cloned(), control.format_level()))
+            Some((Arc::clone(set), Arc::clone(line), regional.key(key_id).cloned()))
         })?;
         if self.published().knowledge() != Knowledge::Current || !self.has_own_sealing_key() {
             return None;
         }
         let opens = |id: &_, sealed: &_| self.keyring().open(key_id, id, set.spec, sealed).is_ok();
         reconcile::withdrawn_report(&line, &set, opens)
-            .or_else(|| reconcile::outdated_boxes(&line, (&set, &*record?), level, opens))
+            .or_else(|| reconcile::outdated_boxes(&line, (&set, &*record?), opens))
     }
 
     /// Seals material again for a Region whose boxes do not open.

@@ -2,7 +2,7 @@
 
 use super::Progress;
 use crate::{AuditDetails, ControlLogError, KmsError, Service};
-use kms_core::control::{ActivateMaterial, ControlBody, ControlOutcome, FormatLevel, KeySet, Refusal};
+use kms_core::control::{ActivateMaterial, ControlBody, ControlOutcome, KeySet, Refusal};
 use kms_core::reconcile::{Install, Place, Task};
 use kms_core::regional::RegionalBody;
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
@@ -87,18 +87,16 @@ impl Service {
 
     /// Reports a usable replica. Those that become usable during one report share the next entry of the control log.
     async fn report_ready(&self, key_id: KeyId, added_at: Timestamp) -> Result<Progress, KmsError> {
-        if self.published().read(|_, control| control.format_level()) >= FormatLevel::EVIDENCE {
-            let control = Arc::clone(self.control_log());
-            let report = move |replicas| async move {
-                control.propose(ControlBody::ReplicasReady(BTreeMap::from_iter(replicas))).await
-            };
-            match self.ready_reports().join((key_id, added_at), report).await {
-                Ok(committed) if committed.outcome == ControlOutcome::Done => return Ok(Progress::Quiet),
-                // One replica that was removed meanwhile must not delay the others, so each is now reported alone.
-                Ok(_) | Err(ControlLogError::EarlierVersions) => {}
-                Err(ControlLogError::NoMajority { .. }) => return Ok(Progress::Waiting),
-                Err(ControlLogError::Stopped) => return Err(KmsError::Internal),
-            }
+        let control = Arc::clone(self.control_log());
+        let report = move |replicas| async move {
+            control.propose(ControlBody::ReplicasReady(BTreeMap::from_iter(replicas))).await
+        };
+        match self.ready_reports().join((key_id, added_at), report).await {
+            Ok(committed) if committed.outcome == ControlOutcome::Done => return Ok(Progress::Quiet),
+            // One replica that was removed meanwhile must not delay the others, so each is now reported alone.
+            Ok(_) => {}
+            Err(ControlLogError::NoMajority { .. } | ControlLogError::EarlierVersions) => return Ok(Progress::Waiting),
+            Err(ControlLogError::Stopped) => return Err(KmsError::Internal),
         }
         self.shared(&AuditDetails::default(), ControlBody::ReplicaReady { key_id, added_at }).await
     }

@@ -3,7 +3,6 @@
 use super::{AccountDirectory, Change, Entity, EntityKind, EntityName, IamCall, tags};
 use crate::authorise::Resource;
 use crate::{Action, Caller, IdentityError, KmsError};
-use kms_core::control::FormatLevel;
 use kms_policy::{Decision, Denied, Facts, Names, Pairs};
 use kms_types::IamPath;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +23,7 @@ impl AccountDirectory<'_> {
     fn check_is_served(self) -> Result<(), IdentityError> {
         if self.state().serves_iam() {
             Ok(())
-        } else if self.control.format_level() == FormatLevel::FIRST {
+        } else if self.control.is_new() {
             Err(IdentityError::Starting)
         } else {
             Err(IdentityError::Denied(SWITCHED_OFF.to_owned()))

@@ -2,7 +2,6 @@
 
 use super::{AccountDirectory, Change, Entity, EntityKind, EntityName, NewEntity, tags};
 use crate::IdentityError;
-use kms_core::control::FormatLevel;
 use kms_core::control::identity::{
     ATTACHED_MAX, AccessKeyEntry, DirectoryEdit, IdentityChange, ManagedPolicies, POLICIES_PER_ACCOUNT_MAX,
     POLICY_VERSIONS_MAX, PROFILES_PER_ACCOUNT_MAX, PolicyEntry, PolicyId, PolicyRef, PolicyVersion, PrincipalEntry,
@@ -95,10 +94,8 @@ impl Planner<'_> {
         if certificate.as_ref().is_some_and(|uri| self.directory.state().has_certificate(uri)) {
             return Err(IdentityError::Exists("another user with this certificate".to_owned()));
         }
-        match kind {
-            EntityKind::Policy => check_policy_path(&path)?,
-            EntityKind::Profile => self.check_level("have instance profiles")?,
-            EntityKind::User | EntityKind::Role => {}
+        if kind == EntityKind::Policy {
+            check_policy_path(&path)?;
         }
         check_room(&"account", self.directory.all(kind).count(), limit, "of this kind")?;
         let boundary = boundary.map(|policy| self.reference(&policy)).transpose()?;
@@ -153,14 +150,6 @@ impl Planner<'_> {
                 tags,
             })),
         })
-    }
-
-    /// Refuses a change that Regions of version 0.2 would not understand.
-    fn check_level(&self, ability: &str) -> Planned<()> {
-        if self.directory.control.format_level() >= FormatLevel::STAMPS {
-            return Ok(());
-        }
-        Err(IdentityError::Limit(format!("the cluster cannot {ability} until `meridian upgrade finish` has run")))
     }
 
     /// Refuses a name that an entity other than `own` or a principal of the principals file has, in any letter case.
@@ -222,8 +211,6 @@ impl Planner<'_> {
             // A user from 0.1 may have the name of a principal of the file, and must not get its path too.
             self.directory.service.published().file_names().check_free(EntityKind::User, user.id.account, &name)?;
         }
-        // A Region of version 0.2 would drop the Denies that name the user.
-        self.check_level("rename a user")?;
         if user.renames() >= RENAMES_MAX {
             let text = format!("the user {} has been renamed {RENAMES_MAX} times, which is the limit", user.id.name);
             return Err(IdentityError::Limit(text));
@@ -276,7 +263,7 @@ impl Planner<'_> {
         match change {
             Change::PutInline(name, document) => {
                 inline.insert(entity.inline_name(name), document.clone());
-                self.check_inline(entity, inline)?;
+                Self::check_inline(entity, inline)?;
             }
             Change::DeleteInline(name) => drop(inline.remove(entity.inline_policy(name)?.0)),
             Change::Attach(policy) => {
@@ -302,8 +289,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn check_inline(&self, entity: &Entity, inline: &BTreeMap<IamName, String>) -> Planned<()> {
-        if !FormatLevel::LATEST.admits_inline_policies(inline) {
+    fn check_inline(entity: &Entity, inline: &BTreeMap<IamName, String>) -> Planned<()> {
+        if !kms_core::control::identity::inline_policies_fit(inline) {
             let (count, few, size) =
                 (inline.len(), limits::POLICIES_PER_PRINCIPAL_MAX, limits::INLINE_POLICY_CHARS_MAX);
             return Err(IdentityError::Limit(format!(
@@ -311,10 +298,7 @@ impl Planner<'_> {
                  together, without white space"
             )));
         }
-        if self.directory.control.format_level().admits_inline_policies(inline) {
-            return Ok(());
-        }
-        self.check_level(&format!("give the {entity} more than {} inline policies", limits::POLICIES_PER_PRINCIPAL_MAX))
+        Ok(())
     }
 
     /// Returns the unique ID of the role that an instance profile has after a change.

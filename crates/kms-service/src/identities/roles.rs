@@ -149,6 +149,7 @@ mod tests {
     impl Log {
         fn new() -> Self {
             let mut log = Self(ControlState::default(), 0);
+            log.does(ControlBody::RaiseFormat(kms_core::control::FormatLevel::LATEST));
             let (sealing_public_key, signing_public_key) = (vec![1], Vec::new());
             let role = RegionRole::Full;
             log.does(ControlBody::RegisterRegion(RegisterRegion { sealing_public_key, role, signing_public_key }));

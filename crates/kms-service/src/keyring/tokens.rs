@@ -1,7 +1,6 @@
 //! Tokens of grants and imports. A token contains all its data, encrypted under a KEK, so that nothing is stored.
 
 use super::{Keyring, KeyringError};
-use kms_core::control::FormatLevel;
 use kms_crypto::{
     ImportParameters, ImportToken, KekEpoch, OpenedImportToken, RegionKek, grant_token_epoch, import_token_epoch,
     new_grant_token, new_import_token, open_grant_token,
@@ -9,17 +8,13 @@ use kms_crypto::{
 use kms_types::{GrantId, KeyId, Timestamp, WrappingKeySpec};
 
 impl Keyring {
-    /// Creates a token for a grant. Each call returns a different one. Below the `level` of stamps, the Region may return
-    /// to a version that opens only tokens under its present KEK.
+    /// Creates a token for a grant. Each call returns a different one.
     ///
     /// # Errors
-    /// [`KeyringError::Crypto`] if the random source fails or there is no KEK.
-    pub fn grant_token(&self, key_id: &KeyId, grant_id: &GrantId, level: FormatLevel) -> Result<String, KeyringError> {
-        let seal = |kek: &RegionKek| Ok(new_grant_token(kek, &self.region, key_id, grant_id, self.entropy.as_ref())?);
-        if level >= FormatLevel::STAMPS {
-            return seal(&RegionKek::lasting(&self.sealing.load()));
-        }
-        seal(self.keks.load().last_key_value().ok_or(KeyringError::Crypto)?.1)
+    /// [`KeyringError::Crypto`] if the random source fails.
+    pub fn grant_token(&self, key_id: &KeyId, grant_id: &GrantId) -> Result<String, KeyringError> {
+        let kek = RegionKek::lasting(&self.sealing.load());
+        Ok(new_grant_token(&kek, &self.region, key_id, grant_id, self.entropy.as_ref())?)
     }
 
     /// Returns the key and grant of a token; `None` for a text that this Region did not create.
@@ -28,6 +23,7 @@ impl Keyring {
         let open = |kek: &RegionKek| open_grant_token(token, kek, &self.region).ok();
         match grant_token_epoch(token).ok()? {
             KekEpoch::LASTING => open(&RegionKek::lasting(&self.sealing.load())),
+            // Tokens of 0.2 and earlier.
             epoch => open(self.keks.load().get(&epoch)?),
         }
     }

@@ -78,8 +78,7 @@ impl Service {
             RegionalOutcome::GrantExists(grant_id) => grant_id,
             RegionalOutcome::Refused(refusal) => return Err(self.grant_refused(&entry, &refusal)),
         };
-        let level = self.published().read(|_, control| control.format_level());
-        let grant_token = self.keyring().grant_token(&entry.record.key_id, &grant_id, level)?;
+        let grant_token = self.keyring().grant_token(&entry.record.key_id, &grant_id)?;
         Ok(CreateGrantResponse { grant_token, grant_id })
     }
 

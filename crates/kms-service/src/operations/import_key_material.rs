@@ -7,7 +7,7 @@ use super::external_origin::{check_external, check_takes_new_material, rotation_
 use super::refused::{control_refused, regional_refused};
 use crate::resolve::Accept;
 use crate::{AuditDetails, Authenticated, Caller, ControlLogError, KeyEntry, KmsError, Service, WorkKind};
-use kms_core::control::{ControlBody, FormatLevel, KeySet, OfferImportedMaterial, Refusal};
+use kms_core::control::{ControlBody, KeySet, OfferImportedMaterial, Refusal};
 use kms_core::regional::{ImportMaterial, RegionalBody, RegionalRefusal};
 use kms_crypto::KeyMaterial;
 use kms_policy::Action;
@@ -64,11 +64,6 @@ impl Service {
         self.apply_pending_order(&caller.details, &entry).await?;
         self.check_destinations(&entry, &[self.region()]).await?;
         let material = self.open_import(&caller, &entry, &request).await?;
-        if material.is_long_mac_key() && self.published().read(|_, it| it.format_level()) < FormatLevel::EVIDENCE {
-            return Err(KmsError::IncorrectKeyMaterial(
-                "An HMAC key that is longer than its hash can be imported after `meridian upgrade finish`.",
-            ));
-        }
         let material_id = material.material_id(&entry.record.key_id);
         if request.key_material_id.is_some_and(|named| named != material_id) {
             return Err(KmsError::IncorrectKeyMaterial(

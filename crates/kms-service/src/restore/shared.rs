@@ -4,8 +4,8 @@ use super::Restore;
 use crate::identity_admin::serving;
 use crate::keyring::SecretName;
 use crate::{AuditDetails, KmsError};
+use kms_core::control::ControlBody;
 use kms_core::control::identity::{IdentityBody, IdentityChange};
-use kms_core::control::{ControlBody, FormatLevel};
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{Obstacle, SharedFate, SharedItem, SharedPlan};
 use std::collections::BTreeSet;
@@ -96,8 +96,9 @@ impl Restore<'_> {
     fn shared_plans(&self, part: &SharedBackup) -> Vec<(RestoredItem, Option<ControlBody>)> {
         self.service.published().read(|_, control| {
             let one = |SharedPlan { item, fate, body }| {
-                let needs = body.as_ref().map(|body: &ControlBody| body.level().max(FormatLevel::COPIES));
-                let obstacle = (needs > Some(control.format_level())).then_some(Obstacle::Upgrade);
+                let needs_upgrade =
+                    body.as_ref().is_some_and(|body: &ControlBody| body.level() > control.format_level());
+                let obstacle = needs_upgrade.then_some(Obstacle::Upgrade);
                 (RestoredItem { item, fate, obstacle }, body)
             };
             self.restorer.plan_shared(part, control).into_iter().map(one).collect()

@@ -3,10 +3,8 @@
 use super::support::principals::document;
 use super::support::{ACCOUNT, Cluster};
 use kms_core::control::identity::PrincipalChange;
-use kms_core::control::{ControlBody, FormatLevel};
-use kms_service::{NewPrincipal, NewRole};
-use kms_types::{AccountId, IamName, IamPath, PrincipalId, RoleId};
-use std::collections::BTreeMap;
+use kms_service::NewPrincipal;
+use kms_types::{AccountId, IamName, IamPath, PrincipalId};
 
 const HERE: &str = "us-east-1";
 
@@ -37,10 +35,6 @@ async fn a_refusal_names_the_limit_and_the_size() {
     let cluster = Cluster::new(&[HERE]);
     assert_eq!(create(&cluster, 51).await.unwrap_err(), "that would be 51 tags, and the limit is 50");
     create(&cluster, 50).await.unwrap();
-    put(&cluster, 0, 32_768).await.unwrap();
-    let early = put(&cluster, 0, 32_769).await.unwrap_err();
-    assert!(early.contains("32769 bytes, and the limit is 32768 bytes until `meridian upgrade finish`"), "{early}");
-    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::COPIES)));
     for name in 0..10 {
         put(&cluster, name, 262_144).await.unwrap();
     }
@@ -57,33 +51,10 @@ async fn more_than_ten_inline_policies_are_limited_by_their_size() {
     for name in 0..10 {
         put_indented(&cluster, name, 512, 1_000).await.unwrap();
     }
-    assert!(put(&cluster, 10, 512).await.unwrap_err().ends_with("until `meridian upgrade finish` has run"));
-    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::STAMPS)));
     for name in 10..20 {
         put(&cluster, name, 512).await.unwrap();
     }
     for (name, bytes) in [(0, 513), (20, 200)] {
         assert!(put(&cluster, name, bytes).await.unwrap_err().contains("10240 characters"));
     }
-}
-
-#[tokio::test]
-async fn a_guard_that_an_earlier_version_would_ignore_waits_for_the_end_of_the_upgrade() {
-    let cluster = Cluster::new(&[HERE]);
-    let create = async |name: &str, effect: &str, claim: &str| {
-        let trust = document(&format!(
-            r#"{{"Effect":"{effect}","Principal":"*","Action":"sts:*",
-                "Condition":{{"StringEquals":{{"ci.example.com:{claim}":"x"}}}}}}"#
-        ));
-        let id = RoleId { account: ada().account, name: IamName::parse(name).unwrap() };
-        let new = NewRole { id, path: IamPath::default(), trust, max_session_seconds: None, tags: BTreeMap::new() };
-        cluster.at(HERE).create_role(new).await.map(drop).map_err(|error| error.to_string())
-    };
-    create("evaluated", "Deny", "sub").await.unwrap();
-    create("closed", "Allow", "actor").await.unwrap();
-    assert!(
-        create("open", "Deny", "actor").await.unwrap_err().contains("ignore the condition on ci.example.com:actor")
-    );
-    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::COPIES)));
-    create("open", "Deny", "actor").await.unwrap();
 }

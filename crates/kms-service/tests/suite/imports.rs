@@ -250,12 +250,9 @@ async fn material_must_have_the_form_of_the_key_spec() {
 }
 
 #[tokio::test]
-async fn an_hmac_key_may_be_longer_than_its_hash_once_every_version_reads_that() {
-    use kms_core::control::{ControlBody, FormatLevel};
+async fn an_hmac_key_may_be_longer_than_its_hash() {
     let cluster = Cluster::new(&[HERE]);
     let door = cluster.door(HERE, &cluster.external_key(HERE, KeySpec::Hmac256).await).await;
-    assert!(is_incorrect(&door.import(&[7; 128]).await));
-    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::EVIDENCE)));
     door.import(&[7; 128]).await.unwrap();
 }
 

@@ -2,8 +2,8 @@
 
 use crate::support::principals::document;
 use crate::support::{ACCOUNT, Cluster, Link, admin, authenticate};
+use kms_core::control::ControlBody;
 use kms_core::control::identity::{CreateRole, IdentityBody, IdentityChange, PrincipalEntry};
-use kms_core::control::{ControlBody, FormatLevel};
 use kms_service::operations::create_grant::CreateGrantRequest;
 use kms_service::operations::create_key::CreateKeyRequest;
 use kms_service::operations::encrypt::EncryptRequest;
@@ -27,9 +27,7 @@ const ZOE: &str = "arn:aws:iam::111122223333:user/zoe";
 const ADMINISTRATOR: &str = "arn:aws:iam::111122223333:user/admin";
 
 fn cluster() -> Cluster {
-    let cluster = Cluster::new(&[US, EU, AP]);
-    assert!(cluster.propose(US, ControlBody::RaiseFormat(FormatLevel::IDENTITIES)));
-    cluster
+    Cluster::new(&[US, EU, AP])
 }
 
 fn zoe() -> PrincipalId {
@@ -255,12 +253,9 @@ async fn rename(cluster: &Cluster, from: &str, to: &str) -> Result<(), IdentityE
 }
 
 #[tokio::test]
-async fn a_rename_waits_for_the_end_of_the_upgrade_and_has_a_limit() {
+async fn renames_have_a_limit() {
     let cluster = cluster();
     let first = create_zoe(&cluster).await;
-    assert!(cluster.propose(US, ControlBody::RaiseFormat(FormatLevel::COPIES)));
-    assert!(rename(&cluster, "zoe", "eve").await.unwrap_err().to_string().contains("meridian upgrade finish"));
-    assert!(cluster.propose(US, ControlBody::RaiseFormat(FormatLevel::STAMPS)));
     let key = cluster.key(US).await;
     put_policy(&cluster, US, &key, &policy_for(ZOE)).await.unwrap();
     for _ in 0..50 {

@@ -1,7 +1,7 @@
 //! Multi-Region keys: replicas, their shared and independent properties, and the Regions that get material.
 
 use super::support::{ACCOUNT, Cluster, Link, admin, region};
-use kms_core::control::{ControlBody, FormatLevel};
+use kms_core::control::ControlBody;
 use kms_service::operations::create_key::CreateKeyRequest;
 use kms_service::operations::disable_key::DisableKeyRequest;
 use kms_service::operations::replicate_key::ReplicateKeyRequest;
@@ -53,16 +53,13 @@ async fn replica_is_creating_at_first_and_then_opens_the_primarys_ciphertext() {
 }
 
 #[tokio::test]
-async fn replicas_share_a_report_only_once_every_member_can_read_it() {
-    for (level, expected) in [(FormatLevel::STAMPS, (2, 0)), (FormatLevel::EVIDENCE, (0, 2))] {
-        let cluster = Cluster::new(&[A, B]);
-        assert!(cluster.propose(A, ControlBody::RaiseFormat(level)));
-        cluster.key_in(&[A, B]).await;
-        let commands = cluster.control_commands();
-        let alone = commands.iter().filter(|it| matches!(it.body, ControlBody::ReplicaReady { .. })).count();
-        let shared = commands.iter().filter(|it| matches!(it.body, ControlBody::ReplicasReady(_))).count();
-        assert_eq!((alone, shared), expected);
-    }
+async fn replicas_are_reported_with_the_command_that_they_can_share() {
+    let cluster = Cluster::new(&[A, B]);
+    cluster.key_in(&[A, B]).await;
+    let commands = cluster.control_commands();
+    let alone = commands.iter().filter(|it| matches!(it.body, ControlBody::ReplicaReady { .. })).count();
+    let shared = commands.iter().filter(|it| matches!(it.body, ControlBody::ReplicasReady(_))).count();
+    assert_eq!((alone, shared), (0, 2));
 }
 
 #[tokio::test]

@@ -2,9 +2,7 @@
 //! key.
 
 use super::support::{ACCOUNT, Cluster, Link, admin, region, unprivileged};
-use kms_core::control::{
-    AddReplica, ControlBody, FormatLevel, InitialProperties, PutResidencyRules, RecoveryBody, ResidencyRule,
-};
+use kms_core::control::{AddReplica, ControlBody, InitialProperties, PutResidencyRules, RecoveryBody, ResidencyRule};
 use kms_service::KmsError;
 use kms_service::operations::create_key::CreateKeyRequest;
 use kms_service::operations::replicate_key::ReplicateKeyRequest;
@@ -156,7 +154,6 @@ async fn a_region_installs_no_material_that_the_rules_forbid_there() {
 async fn a_replicas_tag_binds_the_key_until_it_is_removed_and_nothing_is_sealed_meanwhile() {
     const C: &str = "ap-southeast-1";
     let cluster = Cluster::new(&[A, B, C]);
-    assert!(cluster.propose(A, ControlBody::RaiseFormat(FormatLevel::LATEST)));
     let key_id = cluster.key_in(&[A, B]).await;
     put(&cluster, vec![tagged(&[A, B])]);
     cluster.at(B).tag_resource(admin(TagResourceRequest { key_id: key_id.clone(), tags: home() })).await.unwrap();
@@ -171,7 +168,6 @@ async fn a_replicas_tag_binds_the_key_until_it_is_removed_and_nothing_is_sealed_
 #[tokio::test]
 async fn a_holder_that_a_rule_forbids_is_listed_and_gets_no_material() {
     let cluster = Cluster::new(&[A, B]);
-    assert!(cluster.propose(A, ControlBody::RaiseFormat(FormatLevel::LATEST)));
     let key_id = cluster.key_in(&[A, B]).await;
     cluster.at(A).tag_resource(admin(TagResourceRequest { key_id: key_id.clone(), tags: home() })).await.unwrap();
     cluster.settle().await;

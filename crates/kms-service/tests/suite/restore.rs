@@ -6,7 +6,7 @@ mod vouchers;
 
 use super::support::{ACCOUNT, Cluster, admin, region, unprivileged};
 use kms_core::control::identity::{IdentityBody, PrincipalChange};
-use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
+use kms_core::control::{ControlBody, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::recovery::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
 use kms_crypto::{KeyMaterial, SealInfo, seal};
@@ -38,19 +38,17 @@ fn cluster() -> Cluster {
     Cluster::new(&[HERE])
 }
 
-/// Returns a cluster of two Regions at the latest format level, whose clock is this many days ahead.
+/// Returns a cluster of two Regions whose clock is this many days ahead.
 fn two_regions(days: u64) -> Cluster {
     let cluster = Cluster::new(&[HERE, THERE]);
-    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::LATEST)));
     cluster.advance_days(days);
     cluster
 }
 
 /// Returns the terms for a backup that is made now, and whose store is lost afterwards.
 fn terms(cluster: &Cluster) -> Terms {
-    let is_stamped = cluster.at(HERE).published().read(|_, control| control.format_level() >= FormatLevel::STAMPS);
     let origin = BackupOrigin { taken_at: cluster.now(), store_since: Timestamp::from_millis(1) };
-    Terms::new(origin, if is_stamped { Stamping::Recorded } else { Stamping::Missed })
+    Terms::new(origin, Stamping::Recorded)
 }
 
 fn in_new_cluster(cluster: &Cluster) -> Terms {
@@ -174,9 +172,7 @@ async fn destroyed_keys_are_reported_once_every_region_can_read_the_report() {
             )
         })
     };
-    assert_eq!(service.report_destroyed().await.unwrap(), Progress::Quiet);
     assert_eq!(on_record(), (1, Vec::new()));
-    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::MEMBERS)));
     assert_eq!(service.report_destroyed().await.unwrap(), Progress::Quiet);
     assert_eq!(on_record(), (0, vec![key_id]));
 }

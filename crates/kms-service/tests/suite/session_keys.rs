@@ -1,7 +1,7 @@
 //! Roles and session token keys in Regions that share a control log.
 
 use crate::support::{ACCOUNT, Cluster};
-use kms_core::control::{ControlBody, RegionRole, RegisterRegion};
+use kms_core::control::{ControlBody, RecoveryBody, RegionRole, RegisterRegion};
 use kms_service::{Identities, IdentityError, NewRole};
 use kms_types::{AccountId, IamName, IamPath, RoleId};
 use std::collections::BTreeMap;
@@ -75,8 +75,15 @@ async fn a_region_with_a_new_sealing_key_gets_every_session_token_key() {
     let cluster = Cluster::new(&[US, EU]);
     let register = |key: Vec<u8>| {
         let (role, signing_public_key) = (RegionRole::Full, Vec::new());
-        let body = RegisterRegion { sealing_public_key: key, role, signing_public_key };
+        let body = RegisterRegion { sealing_public_key: key.clone(), role, signing_public_key };
         assert!(cluster.propose(EU, ControlBody::RegisterRegion(body)));
+
+        let trust = RecoveryBody::TrustKeys {
+            region: crate::support::region(EU),
+            sealing_public_key: key,
+            signing_public_key: Vec::new(),
+        };
+        assert!(cluster.propose(US, ControlBody::Recovery(trust)));
     };
     // Until then, secrets are sealed to a key that the Region does not have.
     register(cluster.keyring(US).sealing_public_key().as_bytes().to_vec());

@@ -4,7 +4,7 @@ use super::Api;
 use crate::sigv4::tests::{NOW, principals};
 use crate::{EventHistory, FiguresFault, HistoryFault, KeyFigures, KnownMetrics};
 use kms_audit::{AuditError, HistoryPage, HistoryQuery, Priority, Record};
-use kms_core::control::{ControlBody, ProposalId};
+use kms_core::control::{ControlBody, ControlChange, FormatLevel, ProposalId};
 use kms_core::regional::{
     RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState, Removal, Stamp,
 };
@@ -52,6 +52,7 @@ pub(super) fn region() -> (Service, Arc<Keyring>) {
 fn region_with(attestation: Arc<AttestationVerifier>) -> (Service, Arc<Keyring>) {
     let region = RegionName::parse("us-east-1").unwrap();
     let published = Arc::new(PublishedState::new(Partition::Aws, region.clone()));
+    published.absorb_control(&[ControlChange::PutFormatLevel(FormatLevel::LATEST)]);
     let entropy: Arc<dyn Entropy> = Arc::new(Counter::default());
     let regional = Arc::new(Memory { published: Arc::clone(&published), rows: Mutex::default() });
     let kek = RegionKek::generate(KekEpoch(1), entropy.as_ref()).unwrap();

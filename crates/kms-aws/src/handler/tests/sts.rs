@@ -149,11 +149,6 @@ async fn invalid_requests_have_the_errors_of_sts() {
             "Could not find operation GetFederationToken for version 2011-06-15",
         ),
         (
-            "Action=GetSessionToken&Version=2011-06-15",
-            "ValidationError",
-            "GetSessionToken is unavailable until an operator runs `meridian upgrade finish`.",
-        ),
-        (
             "Action=GetCallerIdentity&Action=AssumeRole&Version=2011-06-15",
             "MalformedQueryString",
             "The request must contain the parameter Action no more than once.",

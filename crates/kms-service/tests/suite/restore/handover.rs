@@ -7,7 +7,6 @@ const THIRD: &str = "ap-southeast-1";
 
 fn three_regions(days: u64) -> Cluster {
     let cluster = Cluster::new(&[HERE, THERE, THIRD]);
-    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::LATEST)));
     cluster.advance_days(days);
     cluster
 }

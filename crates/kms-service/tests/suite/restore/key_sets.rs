@@ -193,19 +193,15 @@ async fn no_residency_rule_keeps_out_the_only_copy_of_a_key() {
 }
 
 #[tokio::test]
-async fn a_restore_stores_nothing_that_the_former_version_refuses() {
+async fn a_restored_key_records_its_lineage_and_its_claim_to_be_primary() {
     let before = two_regions(0);
     let key_id = before.multi_region_key(HERE).await;
     before.settle().await;
     let backup = back_up(&before).await.remove(0);
-    for level in [FormatLevel::STAMPS, FormatLevel::EVIDENCE] {
-        let after = cluster();
-        assert!(after.propose(HERE, ControlBody::RaiseFormat(level)));
-        after.advance_days(1);
-        merge(&after, HERE, &in_new_cluster(&before), &backup).await;
-        let set = key_set(&after, &key_id);
-        let lineage = after.at(HERE).published().read(|store, _| store.stamps(store.key(&set.key_id).unwrap()).lineage);
-        let is_latest = level == FormatLevel::EVIDENCE;
-        assert_eq!((lineage.is_some(), set.primary_claim.is_some()), (is_latest, is_latest));
-    }
+    let after = cluster();
+    after.advance_days(1);
+    merge(&after, HERE, &in_new_cluster(&before), &backup).await;
+    let set = key_set(&after, &key_id);
+    let lineage = after.at(HERE).published().read(|store, _| store.stamps(store.key(&set.key_id).unwrap()).lineage);
+    assert!(lineage.is_some() && set.primary_claim.is_some());
 }

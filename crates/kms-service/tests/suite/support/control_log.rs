@@ -3,7 +3,8 @@
 use super::sources::TestClock;
 use kms_core::LogPosition;
 use kms_core::control::{
-    ControlBody, ControlCommand, ControlOutcome, ControlState, ProposalId, RecoveryBody, Refusal, RestoreMaterial,
+    ControlBody, ControlChange, ControlCommand, ControlOutcome, ControlState, FormatLevel, ProposalId, RecoveryBody,
+    Refusal, RestoreMaterial,
 };
 use kms_service::{
     Clock, Committed, ControlLog, ControlLogError, KeyRoom, Keyring, PeerError, Peers, PortFuture, PublishedState,
@@ -33,6 +34,8 @@ pub(crate) enum Link {
 #[derive(Debug)]
 pub(crate) struct SharedLog {
     clock: Arc<TestClock>,
+    /// The level in force at the start.
+    level: FormatLevel,
     inner: Mutex<Inner>,
 }
 
@@ -78,13 +81,17 @@ impl Place {
 }
 
 impl SharedLog {
-    pub(crate) fn new(clock: Arc<TestClock>) -> Self {
-        Self { clock, inner: Mutex::default() }
+    pub(crate) fn new(clock: Arc<TestClock>, level: FormatLevel) -> Self {
+        Self { clock, level, inner: Mutex::default() }
     }
 
     pub(crate) fn join(&self, published: Arc<PublishedState>, keys_per_account: usize, keyring: Option<Arc<Keyring>>) {
         let region = published.region().clone();
-        let state = ControlState::default();
+        let mut state = ControlState::default();
+        let level = ControlChange::PutFormatLevel(self.level);
+        state.absorb(&level);
+        published.absorb_control(&[level]);
+
         let place = Place { link: Link::Up, applied: 0, state, published, keys_per_account, keyring };
         self.inner.lock().unwrap().places.insert(region, place);
     }
@@ -128,6 +135,9 @@ impl SharedLog {
         body: ControlBody,
     ) -> Result<Committed, ControlLogError> {
         let mut inner = self.inner.lock().unwrap();
+        if !inner.places[region].state.admits(&body) {
+            return Err(ControlLogError::EarlierVersions);
+        }
         inner.check_majority(region)?;
         if inner.places[region].link == Link::Unheard {
             return Err(ControlLogError::NoMajority { sent: true });
