@@ -2,6 +2,7 @@
 
 use crate::status::{Finding, RegionStatus, StatusAnswer, answered, any_answered};
 use crate::{Answer, Client, ClientError, Result, serialise};
+use kms_core::control::FormatLevel;
 use kms_proto::cluster::v1::{DescribeUpgradeRequest, DescribeUpgradeResponse, FinishUpgradeRequest};
 use kms_types::RegionName;
 use serde::Serialize;
@@ -118,18 +119,13 @@ impl Plan {
     ) -> Self {
         let (through, described) = described.unzip();
         let level = described.as_ref().map(|described| described.level);
-        let DescribeUpgradeResponse { next_levels, members, obstacles, .. } = described.unwrap_or_default();
-        let version = |region: &RegionName, status: RegionStatus| {
-            // A Region of the first release does not report it, but the others know it.
-            let reported = members.iter().filter(|it| it.region == status.region).find_map(|it| it.readable_level);
-            let (readable_level, level) = (status.readable_format_level.or(reported), status.format_level);
-            RegionVersion {
-                region: region.to_string(),
-                version: status.version,
-                commit: status.commit,
-                readable_level,
-                level,
-            }
+        let DescribeUpgradeResponse { next_levels, obstacles, .. } = described.unwrap_or_default();
+        let version = |region: &RegionName, status: RegionStatus| RegionVersion {
+            region: region.to_string(),
+            version: status.version,
+            commit: status.commit,
+            readable_level: status.readable_format_level,
+            level: status.format_level,
         };
         let upcoming_findings = answered(&answers).flat_map(|(_, status)| status.upcoming_findings.clone()).collect();
         let regions = answers.into_iter().map(|(region, it)| (region.clone(), it.map(|it| version(&region, it))));
@@ -159,6 +155,11 @@ impl Plan {
         Err(ClientError::failed(format!("the upgrade cannot be finished yet: {}", self.obstacles.join(" "))))
     }
 
+    /// Returns whether the cluster has data from below the floor, and accepts no change until it is finished.
+    pub fn is_migration(&self) -> bool {
+        self.level.is_some_and(|level| FormatLevel(level) < FormatLevel::FLOOR)
+    }
+
     /// Returns the question that an operator answers before [`apply`], unless the upgrade is finished.
     pub const fn question(&self) -> &'static str {
         "Afterwards no Region can return to an earlier version. Finish the upgrade?"
@@ -180,7 +181,10 @@ impl Plan {
             );
             sentences.extend(self.upcoming_findings.iter().map(|finding| format!("  {}", finding.text())));
         }
-        if self.can_finish {
+        if self.can_finish && self.is_migration() {
+            sentences
+                .push("`meridian upgrade finish` does this. Until then, the cluster accepts no change.".to_owned());
+        } else if self.can_finish {
             sentences.push(
                 "`meridian upgrade finish` does this. Until then, each Region can return to the version from which it came."
                     .to_owned(),
@@ -267,7 +271,7 @@ mod tests {
     fn a_plan_shows_what_each_region_reads_and_what_is_switched_on() {
         let plan = plan(&[2, 3], &[]);
         let levels = plan.regions.iter().map(|(_, it)| it.as_ref().ok().map(|it| (it.readable_level, it.level)));
-        assert_eq!(levels.collect::<Vec<_>>(), [Some((Some(6), Some(1))), Some((Some(1), None)), None]);
+        assert_eq!(levels.collect::<Vec<_>>(), [Some((Some(6), Some(1))), Some((None, None)), None]);
         let expected = "\
 Finishing the upgrade switches on:
   level 2  Feature 2.

@@ -125,6 +125,8 @@ pub struct Owner {
     pub reloads: mpsc::Receiver<()>,
     /// Decides for the cluster at a base port if its start needs an operator.
     pub unblock: Unblock,
+    /// Finishes the migration of the cluster at a base port, if it has an earlier version's data.
+    pub migrate: Unblock,
     /// Shows a message to the person who runs the cluster.
     pub note: fn(String),
 }
@@ -160,6 +162,8 @@ const LATENCY_TO_START: Duration = Duration::from_millis(300);
 /// A start that takes longer may be that of a copied cluster, whose Regions elect no leader. Also the pause between
 /// two checks.
 const COPY_SUSPECTED: Duration = Duration::from_secs(1);
+/// Pause between two attempts to finish a migration.
+const MIGRATION_PAUSE: Duration = Duration::from_millis(200);
 /// Longest wait for a restarted node.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -223,11 +227,14 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
 
     let faults = Faults::new(Arc::clone(&traffic), latency);
     let running = Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic, routes: doors.routes() };
-    let shutdown = owner.shutdown.clone();
+    let (shutdown, migrate, note) = (owner.shutdown.clone(), owner.migrate, owner.note);
     let markers: Vec<PathBuf> = data.seed_markers().collect();
     let work = async {
         let mut tasks = JoinSet::new();
         let preparation = async {
+            if options.data_dir.is_some() {
+                finish_migration(migrate, note, base_port).await?;
+            }
             if let Some(seed) = seed {
                 running.routes.hints.look_at_policies(seed.text());
                 seed.apply(&running.cluster, &holders, &running.routes.running()).await?;
@@ -474,6 +481,23 @@ impl Cluster<'_> {
             fault => self.cause(fault, None).await?,
         };
         Ok(ChaosReply::Done { message })
+    }
+}
+
+/// Has the owner finish a migration. It fails until the Regions have heard from each other.
+async fn finish_migration(migrate: Unblock, note: fn(String), base_port: u16) -> anyhow::Result<()> {
+    let until = tokio::time::Instant::now() + READY_TIMEOUT;
+    loop {
+        match migrate(base_port).await {
+            Ok(Some(done)) => note(done.into()),
+            Ok(None) => {}
+            Err(_) if tokio::time::Instant::now() < until => {
+                tokio::time::sleep(MIGRATION_PAUSE).await;
+                continue;
+            }
+            Err(error) => return Err(error.context("the data of an earlier version could not be migrated")),
+        }
+        return Ok(());
     }
 }
 

@@ -56,7 +56,7 @@ use keys::unacknowledged::Unacknowledged;
 use keys::workers::WorkerThreads;
 use keys::{Keys, last_uses, local_replicas, missing_material};
 use kms_control::{ControlConfig, ControlNode, Member};
-use kms_core::control::{FormatLevel, ProposalId, RegionRole};
+use kms_core::control::{ProposalId, RegionRole};
 use kms_service::{AttestationVerifier, Keyring, Ports, PublishedState, Service, ServiceConfig, TrustRoots};
 use kms_store::Store;
 use kms_types::Partition;
@@ -184,10 +184,8 @@ async fn serve(
         }
         error = deaths.first() => Err(error.into()),
     };
-    // An earlier version could not listen while systemd keeps a socket, and a Region may return to it below these levels.
-    for (socket, level) in [(api_socket, FormatLevel::STAMPS), (xks_socket, FormatLevel::EVIDENCE)] {
-        let is_kept = outcome.is_ok() && handles.control.state().format_level() >= level;
-        socket.filter(|_| is_kept).into_iter().for_each(kept_socket::KeptSocket::hand_over);
+    if outcome.is_ok() {
+        [api_socket, xks_socket].into_iter().flatten().for_each(kept_socket::KeptSocket::hand_over);
     }
     // While records can still be written: this fault may be why the node ends.
     handles.store_trouble.record(&handles.audit).await;
@@ -264,6 +262,7 @@ struct OpenedStore {
 fn open_store(config: &NodeConfig) -> anyhow::Result<OpenedStore> {
     let trouble = Arc::new(StoreTrouble::new(&audit::directory(&config.data_dir)));
     let store = trouble.open(&config.data_dir, config.limits.store_cache_bytes)?;
+    storage::migration::check(config, store.as_ref())?;
     // Before anything is written: a store without rows is new.
     let clock = SystemClock::open(store.as_ref(), config.peers.len(), config.day_length)?;
     Ok(OpenedStore { trouble, store, clock: Arc::new(clock) })

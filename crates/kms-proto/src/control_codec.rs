@@ -150,7 +150,7 @@ pub fn key_set_key(key_id: &KeyId) -> Vec<u8> {
 
 /// Reads a format level. Refuses a level that this version does not support.
 fn parse_level(format: Format, level: u32) -> Result<FormatLevel, FormatError> {
-    let known = (FormatLevel::FIRST.0..=FormatLevel::LATEST.0).contains(&level);
+    let known = (FormatLevel::default()..=FormatLevel::LATEST).contains(&FormatLevel(level));
     if known { Ok(FormatLevel(level)) } else { Err(format.error("written by a later version of Meridian")) }
 }
 
@@ -193,7 +193,7 @@ fn decode_recent(key: &[u8], bytes: &[u8]) -> Result<ControlChange, FormatError>
     RECENT.version(message.format)?;
     // The row may have been written at a level with a shorter ring. The caller compares the key.
     let [short, long] =
-        [FormatLevel::FIRST, FormatLevel::LATEST].map(|level| RecentProposals::slot(message.sequence, level));
+        [FormatLevel::default(), FormatLevel::LATEST].map(|level| RecentProposals::slot(message.sequence, level));
     Ok(ControlChange::PutRecent {
         slot: if key.ends_with(&short.to_be_bytes()) { short } else { long },
         sequence: message.sequence,

@@ -119,6 +119,11 @@ fn certificate_in(directory: &Path, region: &RegionName, cluster_id: &ClusterId)
     (identity == PeerIdentity::Region(region.clone())).then_some(id)
 }
 
+/// Returns the ID of the certificate in a Region's directory beside the cluster file.
+pub fn certificate_beside(cluster_file: &Path, region: &RegionName, cluster_id: &ClusterId) -> Option<CertificateId> {
+    certificate_in(&base_of(cluster_file).join(region.as_str()), region, cluster_id)
+}
+
 impl Directory {
     /// Puts together the directory for a node.
     ///

@@ -13,7 +13,7 @@ use kms_types::RegionName;
 ///
 /// The level in force does not count: it is lower while a supported version migrates old data.
 pub(crate) fn checked(region: &RegionName, status: StatusResponse) -> Result<RegionStatus> {
-    if status.readable_format_level >= Some(FormatLevel::STABLE.0) {
+    if status.readable_format_level >= Some(FormatLevel::FLOOR.0) {
         return Ok(status.into());
     }
     Err(ClientError::failed(format!(

@@ -50,14 +50,6 @@ impl Replica {
         Self { region: region.to_owned(), key: properties.key.take().unwrap_or_default(), properties }
     }
 
-    /// Reads one key, which is named by its ID.
-    pub(super) async fn read(client: &Client, region: &RegionName, key_id: &str) -> Result<Option<Self>> {
-        let mut reader = Reader::new(region.clone());
-        reader.requests.push_back(request_for(key_id));
-        reader.advance(client).await?;
-        Ok(reader.page.pop_front())
-    }
-
     /// Reads one key with one request, and leaves out its grants.
     pub(super) async fn read_without_grants(
         client: &Client,

@@ -103,6 +103,8 @@ pub struct NodeConfig {
     pub day_length: DayLength,
     /// Whether `meridian dev` has started the node. No key of the file sets it.
     pub is_development: bool,
+    /// Whether the node opens a data directory from below the floor. No key of the file sets it.
+    pub migrates: bool,
     /// How long principals of the directory are accepted without confirmation by a majority.
     pub identity_lease: Duration,
     /// Timing and sizes of the control log.
@@ -327,6 +329,7 @@ impl Checker {
             oidc_issuers,
             day_length: day_length?,
             is_development: false,
+            migrates: false,
             identity_lease: identity_lease?,
             kek_rotation_days: u32::try_from(kek_rotation_days).unwrap_or(u32::MAX),
             raft,

@@ -173,6 +173,7 @@ impl NodeConfig {
     /// accepts unknown ones by default.
     pub fn make_development(&mut self) {
         self.is_development = true;
+        self.migrates = true;
         if !self.settings.values.contains_key("unknown_principals") {
             self.unknown_principals = UnknownPrincipals::Accept;
         }

@@ -227,7 +227,7 @@ fn every_mistake_is_reported_at_once() {
         region = "nowhere"
         node_id = 0
         cluster_id = "Prod!"
-        day_length = "1 day"
+        day_length = "1 month"
         unknown_principals = "ignore"
         [attestation]
         roots = ["a.pem", ""]

@@ -223,10 +223,7 @@ impl Audit for AuditService {
 
         let (sender, progress) = mpsc::channel(archiving::MESSAGES_WAITING);
         let (audit, shutdown) = (Arc::clone(&self.handles.audit), self.shutdown.clone());
-        // A call that has waited for the start comes before the task that follows the format level.
-        let state = self.handles.control.state();
-        audit.allow_files_of(state.format_level());
-        let keys = audit.archive_keys(&state);
+        let keys = audit.archive_keys(&self.handles.control.state());
 
         self.start(async move {
             asked.run(audit, keys, recording, &sender, shutdown).await;

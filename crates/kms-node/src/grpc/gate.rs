@@ -1,4 +1,5 @@
-//! The check before every gRPC call: its certificate is not revoked, and an operator has the right that the call needs.
+//! The check before every gRPC call: its certificate is not revoked, an operator has the right that the call needs, and no migration
+//! forbids it.
 
 use super::new_operators;
 use super::recording::Call;
@@ -16,6 +17,8 @@ use tonic::metadata::MetadataMap;
 
 /// The one call that a Region's revoked certificate can make; see [`RevokedPeer`].
 const PROBE: &str = "/meridian.peer.v1.Peer/Probe";
+/// The administrators' calls that end a migration, get a majority for that, or keep cryptography working meanwhile.
+const DURING_MIGRATION: [&str; 5] = ["FinishUpgrade", "GiveUp", "AcceptRestored", "ExtendLease", "ArchiveAudit"];
 
 /// Returns whether a call needs no [`admit`]: it is that of a Region or a principal whose certificate is in force.
 pub(super) fn is_open<B>(handles: &Handles, request: &http::Request<B>) -> bool {
@@ -71,7 +74,9 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &mut Parts) -> Result<()
         Some((method, Need::Right(needed))) => (method, needed),
         None => return Err(Status::unimplemented("this Region does not know the method")),
     };
-    let Some(rights) = lacking(handles, &certificate.identity, needed) else { return Ok(()) };
+    let Some(rights) = lacking(handles, &certificate.identity, needed) else {
+        return check_migration(handles, method, needed);
+    };
     if method == "CreateOperator" && held.include(needed) {
         // The authority's key has made a new administrator under a name that is taken. That operator did not call.
         tracing::warn!(serial = %certificate.id.serial, %name, "a new certificate has the name of another operator");
@@ -82,6 +87,17 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &mut Parts) -> Result<()
     ));
     let recording = Call::own(method, is_reading, Elements::new()).begin(handles, &without_body(head))?;
     recording.finish::<()>(Err(refusal)).await.map(drop)
+}
+
+/// Refuses a change during a migration, before any part of it is made.
+fn check_migration(handles: &Handles, method: &str, needed: Rights) -> Result<(), Status> {
+    let is_allowed = matches!(needed, Rights::Read | Rights::Backup) || DURING_MIGRATION.contains(&method);
+    if is_allowed || !handles.control.state().needs_migration() {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(
+        "the cluster is being migrated, and accepts no change: update every Region, then run `meridian upgrade finish`",
+    ))
 }
 
 /// Returns a call with what its audit record needs.

@@ -7,7 +7,7 @@ use super::operators;
 use super::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
-use kms_core::control::{FormatLevel, OperatorBody};
+use kms_core::control::OperatorBody;
 use kms_types::{OperatorName, Rights};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -40,7 +40,7 @@ impl NewOperators {
 /// Returns whether the control log lacks an operator, and would take it from this Region now.
 pub(super) fn needs_listing(handles: &Handles, name: &OperatorName) -> bool {
     let state = handles.control.state();
-    if state.operators().named.contains_key(name) || state.format_level() < FormatLevel::COPIES {
+    if state.operators().named.contains_key(name) || state.is_below_floor() {
         return false;
     }
 

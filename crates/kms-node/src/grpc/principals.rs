@@ -6,40 +6,15 @@ mod roles;
 mod users;
 
 use super::status::with_code;
-use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
 use kms_core::control::identity::RecipientBoxes;
-use kms_core::control::{ControlState, FormatLevel, RegionRole};
+use kms_core::control::{ControlState, RegionRole};
 use kms_service::IdentityError;
 use kms_types::{AccountId, IamName, IamPath};
-use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
 pub(super) use roles::RolesService;
 pub(super) use users::IdentityService;
-
-/// Longest wait for the format level of a new cluster, and the pause between two checks.
-const LEVEL_WAIT: Duration = Duration::from_secs(2);
-const LEVEL_PAUSE: Duration = Duration::from_millis(20);
-
-/// Returns whether the control log remembers deleted principals. A new cluster does so within a second, any other one
-/// once its upgrade from the first release is finished.
-async fn are_deletions_remembered(handles: &Handles) -> bool {
-    settled_level(handles).await >= FormatLevel::IDENTITIES
-}
-
-/// Returns the format level, after a short wait for a new cluster to raise it. Which policies are accepted depends on it.
-async fn settled_level(handles: &Handles) -> FormatLevel {
-    let started = Instant::now();
-    loop {
-        let level = handles.service.published().read(|_, control| control.format_level());
-        // Only a new cluster raises the level automatically, and it begins with the first one.
-        if level > FormatLevel::FIRST || started.elapsed() > LEVEL_WAIT {
-            return level;
-        }
-        tokio::time::sleep(LEVEL_PAUSE).await;
-    }
-}
 
 /// Returns the status of an access key as in IAM's `UpdateAccessKey`.
 const fn status_word(enabled: bool) -> &'static str {
@@ -96,7 +71,9 @@ fn from_identity(error: &IdentityError) -> Status {
         IdentityError::Conflict(_) => (Code::FailedPrecondition, "DeleteConflict"),
         IdentityError::Denied(_) => (Code::PermissionDenied, "AccessDenied"),
         IdentityError::Busy => (Code::ResourceExhausted, "Throttling"),
-        IdentityError::NoMajority | IdentityError::Starting => (Code::Unavailable, "ServiceUnavailable"),
+        IdentityError::NoMajority | IdentityError::Starting | IdentityError::UnfinishedUpgrade => {
+            (Code::Unavailable, "ServiceUnavailable")
+        }
         IdentityError::Internal => (Code::Internal, "ServiceFailure"),
     };
     with_code(code, error.to_string(), name)

@@ -7,7 +7,7 @@ use super::status;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Signer as _};
 use kms_core::control::{
-    ACCEPTED_MAX, ControlBody, ControlOutcome, FormatLevel, KeyHistory, PutResidencyRules, Refusal, ResidencyException,
+    ACCEPTED_MAX, ControlBody, ControlOutcome, KeyHistory, PutResidencyRules, Refusal, ResidencyException,
     ResidencyRule, ResidencyRules,
 };
 use kms_proto::cluster::v1 as pb;
@@ -162,8 +162,7 @@ impl Residency for ResidencyService {
         request: Request<pb::PutResidencyRulesRequest>,
     ) -> Result<Response<pb::PutResidencyRulesResponse>, Status> {
         let put = async |request: pb::PutResidencyRulesRequest, details: Arc<AuditDetails>| {
-            let names_rules = self.handles.control.state().format_level() >= FormatLevel::EVIDENCE;
-            let (rules, accepted) = (parse_rules(&request.rules)?, parse_accepted(&request.accepted, names_rules)?);
+            let (rules, accepted) = (parse_rules(&request.rules)?, parse_accepted(&request.accepted)?);
             let body = PutResidencyRules { expected_version: request.expected_version, rules, accepted };
             let version = self.propose(&details, body).await?;
             Ok(pb::PutResidencyRulesResponse { version })
@@ -271,11 +270,11 @@ fn named_key(reference: &str) -> Option<KeyId> {
 }
 
 /// Parses exceptions. Earlier versions cannot read one that `names_rules`.
-fn parse_accepted(keys: &[pb::AcceptedKey], names_rules: bool) -> Result<BTreeSet<ResidencyException>, Status> {
+fn parse_accepted(keys: &[pb::AcceptedKey]) -> Result<BTreeSet<ResidencyException>, Status> {
     let wrong = || Status::invalid_argument("accepted: not a key ID or not a Region name");
     let parse = |key: &pb::AcceptedKey| {
         let key_id = KeyId::parse(&key.key_id).map_err(|_form| wrong())?;
-        let rule = Some(key.rule.clone()).filter(|rule| names_rules && !rule.is_empty());
+        let rule = Some(key.rule.clone()).filter(|rule| !rule.is_empty());
         Ok(ResidencyException { key_id, region: RegionName::parse(&key.region).map_err(|_form| wrong())?, rule })
     };
     keys.iter().map(parse).collect()
@@ -297,7 +296,7 @@ mod tests {
         };
         let (mut seen, mut last) = ([Vec::new(), Vec::new()], None);
         loop {
-            let page = list_violations(after(3, last), after(2, last), true);
+            let page = list_violations(after(3, last), after(2, last));
             assert!(page.violations.len() <= ACCEPTED_MAX && page.refused.len() <= ACCEPTED_MAX);
             seen[0].extend(page.violations.into_iter().map(|v| v.key_id));
             seen[1].extend(page.refused.into_iter().map(|v| v.key_id));

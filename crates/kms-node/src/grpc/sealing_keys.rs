@@ -4,7 +4,7 @@ use super::copies::Survey;
 use crate::node::handles::Handles;
 use crate::node::membership::registration::fingerprint_of;
 use kms_core::control::{
-    ControlBody, ControlOutcome, ControlState, FormatLevel, RecoveryBody, RegionEntry, RegionRole, UnconfirmedKeys,
+    ControlBody, ControlOutcome, ControlState, RecoveryBody, RegionEntry, RegionRole, UnconfirmedKeys,
 };
 use kms_proto::cluster::v1 as pb;
 use kms_service::{ControlLog as _, ControlLogError};
@@ -65,7 +65,7 @@ pub(super) async fn describe(
 async fn reseal_plan(handles: &Handles, line: &RegionEntry) -> pb::ResealPlan {
     let survey = Survey::take(handles, &BTreeSet::new()).await;
     let copies = survey.copies();
-    let (found, level) = (copies.resealing(&line.region), copies.control.format_level());
+    let found = copies.resealing(&line.region);
     let named = |keys: &[KeyId]| keys.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let silent = survey.silent.iter().filter(|silent| silent.region != line.region.as_str());
     pb::ResealPlan {
@@ -76,7 +76,7 @@ async fn reseal_plan(handles: &Handles, line: &RegionEntry) -> pb::ResealPlan {
         unknown_count: count(found.unknown.len()),
         unknown: named(&found.unknown),
         silent: silent.map(|silent| format!("{} ({})", silent.region, silent.cause)).collect(),
-        former_root_key_helps: level >= FormatLevel::COPIES && !line.recovery.wrapped_keys.is_empty(),
+        former_root_key_helps: !line.recovery.wrapped_keys.is_empty(),
     }
 }
 

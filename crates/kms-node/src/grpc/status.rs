@@ -50,6 +50,7 @@ pub(super) fn from_kms(error: &KmsError) -> Status {
         KmsError::DependencyTimeout
         | KmsError::OutcomeUnknown
         | KmsError::NoBackup
+        | KmsError::UnfinishedUpgrade
         | KmsError::Restoring
         | KmsError::StaleStore
         | KmsError::KeyUnavailable => Code::Unavailable,

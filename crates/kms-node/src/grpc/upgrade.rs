@@ -36,6 +36,11 @@ impl UpgradeService {
         if level <= before {
             return Ok(pb::FinishUpgradeResponse { level: before.0, raised: false });
         }
+        if level < FormatLevel::FLOOR {
+            let floor = FormatLevel::FLOOR.0;
+            return Err(Status::invalid_argument(format!("this version runs at format level {floor} or later")));
+        }
+
         let obstacles = obstacles(&peers, level, &request.without_regions);
         if !obstacles.is_empty() {
             return Err(Status::failed_precondition(obstacles.join(" ")));

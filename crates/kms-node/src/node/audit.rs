@@ -26,7 +26,7 @@ use kms_audit::{
     ServiceRecord, SignedArchiveNote, SignerError, Tree, Unrecordable, Uuid, WriterOptions, WriterPorts, WriterStatus,
     derived_id,
 };
-use kms_core::control::{ControlState, FormatLevel};
+use kms_core::control::ControlState;
 use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
 use kms_store::Store;
@@ -85,7 +85,6 @@ pub(crate) struct RegionAudit {
     goes_on_without: bool,
     lacks_known_records: bool,
     damaged_days: DamagedDays,
-    allows_unique_names: AtomicBool,
     is_settled: AtomicBool,
     is_accounted_for: AtomicBool,
 }
@@ -160,7 +159,6 @@ impl RegionAudit {
             clock: Arc::clone(clock),
             signer: Arc::clone(signer),
             retention: retention::Failures::default(),
-            allows_unique_names: AtomicBool::new(false),
             goes_on_without: config.audit.danger_go_on,
             lacks_known_records,
             damaged_days: DamagedDays::default(),
@@ -253,35 +251,12 @@ impl RegionAudit {
         self.lacks_known_records
     }
 
-    /// Allows the files that every version reads to which a member can still return. The first release reads neither the
-    /// journal nor compressed days, 0.2 reads only the first half of the journal, 0.4 reads no pieces, and 0.5 no
-    /// archive with a folder for each chain.
-    pub(crate) fn allow_files_of(&self, level: FormatLevel) {
-        self.allows_unique_names.fetch_or(level >= FormatLevel::STABLE, Ordering::Relaxed);
-        // This comes first, so that no piece is compressed in the older form.
-        if level >= FormatLevel::APPLICATIONS {
-            self.log.allow_pieces();
-        }
-        if level > FormatLevel::FIRST {
-            self.log.allow_journal();
-            self.log.allow_compression();
-        }
-        if level >= FormatLevel::STAMPS {
-            self.log.allow_journal_halves();
-        }
-    }
-
-    /// Returns whether archives and mirrors may give each chain a folder whose name no other chain can get.
-    pub(crate) fn allows_unique_names(&self) -> bool {
-        self.allows_unique_names.load(Ordering::Relaxed)
-    }
-
-    /// Returns the keys and breaks that an archive gets; `None` while it has the layout of version 0.5.
-    pub(crate) fn archive_keys(&self, state: &ControlState) -> Option<CheckpointCopy> {
+    /// Returns the keys and breaks that an archive gets.
+    pub(crate) fn archive_keys(&self, state: &ControlState) -> CheckpointCopy {
         let mut known = checkpoints::without_journal(state, self.name.cluster());
         // A new key signs notes before an operator has confirmed it.
         known.keys.push((self.name.region().clone(), self.signer.public()));
-        self.allows_unique_names().then_some(known)
+        known
     }
 
     /// Returns the day of the file that is being written; `None` before the first record.
@@ -321,18 +296,13 @@ impl RegionAudit {
     pub(crate) fn archive(
         &self,
         directory: &str,
-        keys: Option<&CheckpointCopy>,
+        keys: &CheckpointCopy,
         before: Day,
         continues: &dyn Fn() -> bool,
         copied: &dyn Fn(Day),
     ) -> Result<Option<Moved>, ArchiveError> {
         let to: Arc<dyn Tree> = Arc::new(DiskVolume::new(PathBuf::from(directory)));
         self.log.archive(Archive { to: ArchivePlace { to: &to, place: directory, keys }, before, continues, copied })
-    }
-
-    /// Returns whether the newest records are from before a day, and the format level does not allow to archive them.
-    pub(crate) fn keeps_open_day_before(&self, day: Day) -> bool {
-        !self.log.allows_pieces() && self.log.open_piece().is_some_and(|open| open.day < day)
     }
 
     /// Waits until the writer has noticed that a full disk has space for an operator's record again, or for the deadline.
@@ -344,10 +314,9 @@ impl RegionAudit {
         }
     }
 
-    /// Returns the time by which records expire; `None` until the format level allows pieces. No wall clock alone destroys
-    /// anything, so it is the earlier time of both clocks.
-    pub(crate) fn upkeep_time(&self) -> Option<Timestamp> {
-        self.log.allows_pieces().then(|| self.clock.earliest())
+    /// Returns the time by which records expire. No wall clock alone destroys anything, so it is the earlier time of both clocks.
+    pub(crate) fn upkeep_time(&self) -> Timestamp {
+        self.clock.earliest()
     }
 
     /// Signs the note of a mirror, as of now.

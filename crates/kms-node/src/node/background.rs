@@ -61,6 +61,20 @@ pub(super) fn start(
     Ok(())
 }
 
+/// Delays a task that only makes changes until the format level allows them.
+fn from_floor<T: Future<Output = ()>>(
+    handles: &Handles,
+    stop: &CancellationToken,
+    task: T,
+) -> impl Future<Output = ()> + use<T> {
+    let (control, stop) = (handles.control.clone(), stop.clone());
+    async move {
+        if stop.run_until_cancelled(control.until_floor()).await.is_some() {
+            task.await;
+        }
+    }
+}
+
 /// Starts the work on callers' keys and on the Region's own.
 fn start_for_keys(tasks: &mut Tasks, handles: &Handles, events_compared: CancellationToken) {
     let (Handles { keys, hierarchy, audit, .. }, stop) = (handles, tasks.stop_token());
@@ -68,17 +82,17 @@ fn start_for_keys(tasks: &mut Tasks, handles: &Handles, events_compared: Cancell
     let (pending, missing) = (Arc::clone(&keys.pending), Arc::clone(&keys.missing));
     tasks.spawn("reconciler", reconciler::run(service(), pending, missing, stop.clone()));
     tasks.spawn("schedules", schedules::run(service(), events_compared, stop.clone()));
-    tasks.spawn("Region KEK rotation", Arc::clone(&hierarchy.keks).run(stop.clone()));
+    tasks.spawn("Region KEK rotation", from_floor(handles, &stop, Arc::clone(&hierarchy.keks).run(stop.clone())));
     tasks.spawn("root key change", root_key_change::run(hierarchy.clone(), Arc::clone(audit), stop.clone()));
     tasks.spawn("last uses", last_uses::run(service(), stop.clone()));
-    tasks.spawn("destroyed keys", destroyed_keys::run(service(), stop.clone()));
+    tasks.spawn("destroyed keys", from_floor(handles, &stop, destroyed_keys::run(service(), stop.clone())));
     let parts = SetAsideParts {
         set_aside: Arc::clone(&keys.set_aside),
         service: service(),
         clock: Arc::clone(&handles.clock),
         audit: Arc::clone(audit),
     };
-    tasks.spawn("keys set aside", set_aside::run(parts, stop));
+    tasks.spawn("keys set aside", from_floor(handles, &stop, set_aside::run(parts, stop.clone())));
 }
 
 /// Starts the reports of the Region's positions, and the work on the backup folder if one is configured.
@@ -158,7 +172,8 @@ fn start_for_audit(
     let checkpoints =
         Checkpoints::new(parts, directory, config.audit.checkpoint_interval, recorded_to.clone(), own_log);
     tasks.spawn("checkpoints", checkpoints.run(stop.clone()));
-    tasks.spawn("audit mirror", Arc::clone(&audit.mirror).record(config.region.clone(), control.clone(), stop.clone()));
+    let mirror = Arc::clone(&audit.mirror).record(config.region.clone(), control.clone(), stop.clone());
+    tasks.spawn("audit mirror", from_floor(handles, &stop, mirror));
     tasks.spawn("volumes", Arc::clone(&audit.volumes).run(stop.clone()));
     let parts = EventParts {
         cluster_id: member.cluster_id.clone(),
@@ -196,6 +211,7 @@ fn start_clock_watch(
 pub(super) fn start_for_identity(tasks: &mut Tasks, handles: &Handles) {
     let (identity, stop) = (&handles.identity, tasks.stop_token());
     tasks.spawn("identity lease", Arc::clone(&identity.lease).confirm(handles.control.clone(), stop.clone()));
-    tasks.spawn("secrets of the directory", identities::keep_secrets(Arc::clone(&handles.service), stop.clone()));
+    let secrets = identities::keep_secrets(Arc::clone(&handles.service), stop.clone());
+    tasks.spawn("secrets of the directory", from_floor(handles, &stop, secrets));
     tasks.spawn("issuer keys", Arc::clone(&identity.issuers).run(stop));
 }

@@ -7,7 +7,6 @@
 use super::handles::Handles;
 use crate::config::NodeConfig;
 use kms_control::Doubt;
-use kms_core::control::FormatLevel;
 use kms_service::Service;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,8 +62,6 @@ pub(super) async fn run(handles: Arc<Handles>, shutdown: CancellationToken) {
             settling.step.send_replace(Some(step));
             sleep(POLL_PAUSE).await;
         }
-        // Without this, the audit log learns a new cluster's format level up to 2 s after the node is ready.
-        handles.audit.allow_files_of(handles.control.state().format_level());
     };
 
     let start = async {
@@ -119,7 +116,6 @@ impl Handles {
     fn pending_step(&self) -> Option<&'static str> {
         let status = self.control.status();
         let state = self.control.state();
-        let level = state.format_level();
 
         if status.joining && matches!(status.doubt, None | Some(Doubt::NewDisk | Doubt::OlderStore)) {
             return Some("waits for its vote in the control log");
@@ -130,21 +126,21 @@ impl Handles {
         if !self.is_witness() && !self.identity.known.identities.lease().holds() {
             return Some("confirms its lease on the directory of principals");
         }
-        if self.settling.is_new && level == FormatLevel::FIRST {
-            return Some("waits for the format level of the new cluster");
+        if state.is_below_floor() {
+            // The remaining steps are changes.
+            return None;
         }
-        if level >= FormatLevel::RECOVERY && !self.audit.is_accounted_for() {
+        if !self.audit.is_accounted_for() {
             return Some("declares the loss of its former audit log");
         }
 
         // With other keys in its entry, the Region can take the remaining steps only after `region trust`.
         let entry = state.region(self.service.region()).filter(|entry| self.member.registration.is_in(entry))?;
-        if level >= FormatLevel::SIGNING_KEYS && entry.recovery.wrapped_keys.is_empty() {
+        if entry.recovery.wrapped_keys.is_empty() {
             return Some("stores its own keys in the control log");
         }
         let fingerprints = &self.member.fingerprints;
-        let lacks_secrets = level >= FormatLevel::STABLE && fingerprints.unreported_secrets(entry).is_some();
-        if lacks_secrets || level >= FormatLevel::STAMPS && !fingerprints.are_reported(entry, level) {
+        if fingerprints.unreported_secrets(entry).is_some() || !fingerprints.are_reported(entry, state.format_level()) {
             return Some("reports the fingerprints of its files");
         }
         if self.backups.folder.as_ref().is_some_and(|folder| folder.is_opening()) {

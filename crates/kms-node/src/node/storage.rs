@@ -1,5 +1,6 @@
 //! The regional state in the store: it is loaded at the start, and one thread writes all changes to it.
 
+pub(super) mod migration;
 pub(crate) mod regional_rows;
 pub(crate) mod regional_writer;
 mod revoked_grants;

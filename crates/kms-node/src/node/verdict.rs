@@ -18,7 +18,7 @@ impl Handles {
 
     /// Returns the findings of this Region, and the further ones that it gets when the upgrade is finished.
     pub(crate) fn present_and_upcoming_findings(&self) -> (Vec<Finding>, Vec<Finding>) {
-        let level = self.control.state().format_level();
+        let level = self.control.state().format_level().max(FormatLevel::FLOOR);
         verdict::findings(&self.condition()).into_iter().partition(|finding| finding.level <= level)
     }
 
@@ -52,6 +52,8 @@ impl Handles {
             partition_fault: self.peers.partitions.disagreement(),
             of_other_founding: status.of_other_founding.iter().map(ToString::to_string).collect(),
             cloned_regions: status.cloned_regions.iter().map(ToString::to_string).collect(),
+            // A new disk passes through the old levels while it catches up.
+            migrates_from: (self.caught_up.is_done() && state.needs_migration()).then(|| state.format_level()),
             distrust: distrust(&status),
             commit_obstacle: self.control.commit_obstacle().map(obstacle),
             waits_for_space: self.start_reserve.is_waiting(),

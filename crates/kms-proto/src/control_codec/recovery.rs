@@ -160,8 +160,7 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
     })
 }
 
-/// Encodes a Region's recovery data. Returns `None` if it is empty, as in every entry below
-/// [`kms_core::control::FormatLevel::RECOVERY`], because members at the lower level refuse the field.
+/// Encodes a Region's recovery data. Returns `None` if it is empty, so that old rows keep their checksums.
 pub(super) fn of_region(recovery: &RegionRecovery) -> Option<pb::RegionRecovery> {
     let message = pb::RegionRecovery {
         wrapped_sealing_key: recovery.wrapped_keys.clone(),

@@ -8,12 +8,10 @@ use kms_proto::backup_codec::{
     encode_item, encode_key,
 };
 use kms_proto::folder_codec::{FolderChange, decode_change, encode_change};
-use kms_proto::state::v1 as pb;
 use kms_proto::{control_codec, regional_codec};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use prost::Message;
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -261,6 +261,7 @@ pub(super) async fn run_cluster<T>(
         shutdown: signals.shutdown.clone(),
         reloads: signals.reloads,
         unblock: |port| unblock(port).boxed(),
+        migrate: |port| migrate(port).boxed(),
         note: output::note,
     };
     kms_dev::run(options, owner, async |running| session(running, signals.shutdown).await).await
@@ -280,6 +281,18 @@ async fn unblock(port: u16) -> anyhow::Result<Option<&'static str>> {
     Ok(Some(
         "All stores were empty, so this is a new cluster. `meridian restore --help` shows how to restore its keys.",
     ))
+}
+
+/// Finishes the migration of a cluster from before the previous release. Any other upgrade is left to its owner.
+async fn migrate(port: u16) -> anyhow::Result<Option<&'static str>> {
+    let client = Client::new(super::cluster::in_development(port)?)?;
+    let plan = kms_client::upgrade::plan(&client, &[]).await?;
+    if !plan.is_migration() {
+        return Ok(None);
+    }
+
+    kms_client::upgrade::apply(&client, &plan).await?;
+    Ok(Some("The cluster's data was migrated to this version. Earlier versions cannot open it any more."))
 }
 
 /// Announces a cluster, and serves its console until a signal ends it.

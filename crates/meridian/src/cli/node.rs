@@ -7,6 +7,7 @@ use super::signals;
 use crate::exit::{Exit, Failure, Reported, exit_of};
 use crate::output;
 use clap::Args;
+use clap::builder::BoolishValueParser;
 use kms_node::config::{LogConfig, LogFormat, ServiceUnit, Variables, Written};
 use kms_node::logging::Log;
 use kms_node::node::reload::Reload;
@@ -48,6 +49,10 @@ pub(crate) struct NodeArgs {
     /// Do not ask for confirmation.
     #[arg(long, requires = "destroy")]
     yes: bool,
+    /// Open a data directory from before version 0.6. Copy it first: no earlier version can open it afterwards. The
+    /// Region accepts no change until `meridian upgrade finish`.
+    #[arg(long, env = "MERIDIAN_MIGRATE", value_parser = BoolishValueParser::new())]
+    migrate: bool,
     /// The `meridian dev` that owns this node; the node is killed when that process ends.
     #[arg(long, hide = true, value_name = "PID")]
     parent_pid: Option<i32>,
@@ -74,6 +79,7 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     let signals = runtime.block_on(async { signals::listen() })?;
     let written = Written::read(args.config.as_deref(), Variables::of_process())?;
     let mut config = written.check().map_err(|error| refuse(&written, error.into()))?;
+    config.migrates = args.migrate;
     if args.parent_pid.is_some() {
         config.make_development();
     }
@@ -99,7 +105,8 @@ fn end_at_once() -> ! {
 
 /// Backs up or destroys the data of a node that does not serve.
 fn work_on_disk(args: &NodeArgs) -> anyhow::Result<()> {
-    let config = Written::read(args.config.as_deref(), Variables::of_process())?.check()?;
+    let mut config = Written::read(args.config.as_deref(), Variables::of_process())?.check()?;
+    config.migrates = args.migrate;
     let directory = config.data_dir.display();
     if let Some(file) = &args.back_up_to {
         hardening::harden_process();

@@ -45,14 +45,13 @@ impl Move {
     pub(super) async fn run(
         self,
         audit: Arc<RegionAudit>,
-        keys: Option<CheckpointCopy>,
+        keys: CheckpointCopy,
         mut recording: Recording,
         messages: &Sender<Result<pb::ArchiveAuditProgress, Status>>,
         shutdown: CancellationToken,
     ) {
         // A thread that hangs must not keep the stream open.
         let progress = messages.downgrade();
-        let needs_upgrade = audit.keeps_open_day_before(self.before);
         let log = Arc::clone(&audit);
         let pulse = Arc::new(Pulse::default());
         let beating = Arc::clone(&pulse);
@@ -68,7 +67,7 @@ impl Move {
                     progress.try_send(Ok(message)).unwrap_or_default();
                 }
             };
-            log.archive(&self.directory, keys.as_ref(), self.before, &continues, &copied)
+            log.archive(&self.directory, &keys, self.before, &continues, &copied)
         });
 
         let moved = loop {
@@ -83,7 +82,7 @@ impl Move {
                 audit.await_space().await;
                 let archived = moved.as_ref().and_then(summary);
                 recording.answered(archived.as_ref().map(elements).unwrap_or_default());
-                Ok(pb::ArchiveAuditProgress { copied_day: String::new(), archived, needs_upgrade })
+                Ok(pb::ArchiveAuditProgress { copied_day: String::new(), archived })
             }
             Ok(Err(error)) => Err(refused(&error)),
             Err(error) => Err(Status::internal(format!("the archiving ended: {error}"))),

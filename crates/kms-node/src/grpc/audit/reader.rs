@@ -255,8 +255,8 @@ impl Reader {
     async fn page_of(&self, lines: Vec<String>, form: Form) -> io::Result<pb::AuditPage> {
         let mut page = pb::AuditPage::default();
         if form != Form::Filtered {
-            page.upkeep_time_ms = self.log.upkeep_time().map(|time| time.millis());
-            page.allows_unique_names = self.log.allows_unique_names();
+            page.upkeep_time_ms = Some(self.log.upkeep_time().millis());
+            page.allows_unique_names = true;
         }
 
         if form == Form::Packed && !lines.is_empty() {

@@ -6,7 +6,6 @@ use crate::node::backups::backup_file::{BackupError, Snapshot};
 use crate::node::backups::history::SentBackup;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
-use kms_core::control::FormatLevel;
 use kms_crypto::BackupRecipient;
 use kms_proto::backup_codec::BackupHeader;
 use kms_proto::cluster::v1 as pb;
@@ -85,10 +84,7 @@ impl File<'_> {
         snapshot.header.is_partial = is_partial;
 
         let taken_at = snapshot.header.origin.taken_at;
-        if source.control.state().format_level() >= FormatLevel::STABLE {
-            snapshot.header.series_since =
-                Some(source.history.add_file(taken_at, previous).map_err(BackupError::from)?);
-        }
+        snapshot.header.series_since = Some(source.history.add_file(taken_at, previous).map_err(BackupError::from)?);
 
         self.total = u64::try_from(snapshot.keys.len()).unwrap_or(u64::MAX);
         let sink = async |bytes: &[u8], keys| {

@@ -3,7 +3,7 @@
 use super::messages::{self, Content};
 use crate::grpc::own_entry;
 use crate::node::handles::Handles;
-use kms_core::control::{ClusterKeys, ClusterRestore, FormatLevel, RecoveryBody};
+use kms_core::control::{ClusterKeys, ClusterRestore, RecoveryBody};
 use kms_core::recovery::restore::{KeyReport, Obstacle, OwnKeys};
 use kms_core::regional::Removal;
 use kms_proto::backup_codec::BackupHeader;
@@ -135,7 +135,7 @@ pub(super) async fn record_step(
     let state = handles.control.state();
     // A rehearsal's backup must not make production wait for the others.
     let is_addition = is_second_cluster && state.has_only_own_history();
-    if !request.new_cluster || is_addition || state.format_level() < FormatLevel::APPLICATIONS {
+    if !request.new_cluster || is_addition {
         return Ok(());
     }
 

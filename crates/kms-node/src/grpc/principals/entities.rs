@@ -1,6 +1,6 @@
 //! Managed policies, the properties that came with the IAM API, and the switch of that API.
 
-use super::{from_identity, iam_path, invalid, listed_account, principal_name, settled_level};
+use super::{from_identity, iam_path, invalid, listed_account, principal_name};
 use crate::grpc::pages::page;
 use crate::grpc::recording::Call;
 use crate::node::handles::Handles;
@@ -109,7 +109,6 @@ pub(super) async fn change(
     };
     let work = async |_| {
         let (_, account, name, change) = read?;
-        settled_level(handles).await;
         let changed = handles.service.change_entity(account, &name, change).await;
         changed.map(|_| pb::ChangeEntityResponse {}).map_err(|error| from_identity(&error))
     };
@@ -172,7 +171,6 @@ fn entity_name(name: Option<&pb::EntityName>) -> Result<(AccountId, EntityName),
 }
 
 pub(super) async fn describe_api(handles: &Handles) -> pb::IamApi {
-    settled_level(handles).await;
     let file = handles.identity.known.file.load_full();
     let of_file = file.all.iter().filter(|identity| identity.may_call_iam()).map(|identity| Arc::clone(&identity.arn));
     let mut allowed: Vec<String> =
@@ -191,7 +189,6 @@ pub(super) async fn switch_api(
 ) -> Result<Response<pb::IamApi>, Status> {
     let enabled = request.get_ref().enabled;
     let work = async |_| {
-        settled_level(handles).await;
         handles.service.switch_iam_api(enabled).await.map_err(|error| from_identity(&error))?;
         Ok(describe_api(handles).await)
     };

@@ -2,8 +2,7 @@
 
 use super::entities::ShownPolicies;
 use super::{
-    are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
-    principal_name, settled_level, shown_name, status_word,
+    from_identity, iam_path, invalid, listed_account, missing_in, policy_name, principal_name, shown_name, status_word,
 };
 use crate::grpc::pages::page;
 use crate::grpc::recording::Call;
@@ -32,7 +31,6 @@ impl RolesService {
         let pb::CreateRoleRequest { role, path, trust, max_session_seconds, tags } = request;
         let (id, path, tags) = (role_id(role)?, iam_path(&path)?, tags.into_iter().collect());
         let new = NewRole { id, path, trust, max_session_seconds, tags };
-        settled_level(&self.handles).await;
         let created = self.handles.service.create_role(new).await;
         created.map(|entry| self.described(&entry)).map_err(|error| from_identity(&error))
     }
@@ -40,7 +38,6 @@ impl RolesService {
     async fn change(&self, role: Option<pb::RoleName>, change: RoleChange) -> Result<pb::Role, Status> {
         let id = role_id(role)?;
         let service = &self.handles.service;
-        settled_level(&self.handles).await;
         service.change_role(id.clone(), change).await.map_err(|error| from_identity(&error))?;
         service.role(&id).map(|entry| self.described(&entry)).map_err(|error| from_identity(&error))
     }
@@ -56,9 +53,8 @@ impl RolesService {
 
     async fn delete(&self, role: pb::RoleName) -> Result<pb::DeleteRoleResponse, Status> {
         let id = role_id(Some(role))?;
-        let forgotten = !are_deletions_remembered(&self.handles).await;
         let deleted = self.handles.service.delete_role(id).await;
-        deleted.map(|()| pb::DeleteRoleResponse { forgotten }).map_err(|error| from_identity(&error))
+        deleted.map(|()| pb::DeleteRoleResponse {}).map_err(|error| from_identity(&error))
     }
 }
 

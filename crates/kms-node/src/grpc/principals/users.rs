@@ -2,8 +2,7 @@
 
 use super::entities::{self, ShownPolicies};
 use super::{
-    are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
-    principal_name, settled_level, shown_name, status_word,
+    from_identity, iam_path, invalid, listed_account, missing_in, policy_name, principal_name, shown_name, status_word,
 };
 use crate::grpc::pages::page;
 use crate::grpc::recording::Call;
@@ -54,7 +53,6 @@ impl IdentityService {
 
     async fn change(&self, user: Option<pb::UserName>, change: PrincipalChange) -> Result<pb::User, Status> {
         let id = user_id(user)?;
-        settled_level(&self.handles).await;
         let changed = self.handles.service.change_principal(id.clone(), change).await;
         changed.map_err(|error| from_identity(&error))?;
         self.describe(&id)
@@ -127,9 +125,8 @@ impl Identity for IdentityService {
         Call::change("DeleteUser", shown)
             .make(&self.handles, request, async |user| {
                 let id = user_id(Some(user))?;
-                let forgotten = !are_deletions_remembered(&self.handles).await;
                 let deleted = self.handles.service.delete_principal(id).await;
-                deleted.map(|()| pb::DeleteUserResponse { forgotten }).map_err(|error| from_identity(&error))
+                deleted.map(|()| pb::DeleteUserResponse {}).map_err(|error| from_identity(&error))
             })
             .await
     }

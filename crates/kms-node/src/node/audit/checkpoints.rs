@@ -96,6 +96,7 @@ impl Checkpoints {
         self.parts.caught_up.done().await;
         self.account_for_log().await;
         self.parts.audit.is_settled.store(true, Ordering::Release);
+        self.parts.control.until_floor().await;
         self.keep_signing().await;
     }
 
@@ -115,7 +116,6 @@ impl Checkpoints {
         let mut news = self.parts.pending.changes();
         loop {
             news.mark_unchanged();
-            self.parts.audit.allow_files_of(self.parts.control.state().format_level());
             self.account_for_log().await;
             self.countersign_others().await;
             // A checkpoint reveals a disk image from before it, whose dates must not destroy anything. The record of the

@@ -3,7 +3,7 @@
 use super::mirror_time::MirrorTime;
 use crate::node::process::beat;
 use kms_control::ControlNode;
-use kms_core::control::{ControlBody, FormatLevel, RecoveryBody};
+use kms_core::control::{ControlBody, RecoveryBody};
 use kms_files::files;
 use kms_service::ControlLog as _;
 use kms_types::{RegionName, Timestamp};
@@ -92,7 +92,7 @@ impl MirrorLag {
                 beat::next(RECORD_INTERVAL).await;
                 let (recorded, cluster_has_mirror) = {
                     let state = control.state();
-                    let own = state.region(&region).filter(|_| state.format_level() >= FormatLevel::APPLICATIONS);
+                    let own = state.region(&region);
                     (
                         own.map(|entry| entry.recovery.is_mirrored),
                         state.regions().any(|entry| entry.recovery.is_mirrored),

@@ -70,7 +70,7 @@ pub(crate) async fn run(
     let mut last_round = None;
     let mut last_day = None;
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
-        let Some(now) = audit.upkeep_time() else { continue };
+        let now = audit.upkeep_time();
         let open = audit.log.open_piece();
         if last_round.is_some_and(|(piece, at): (_, Instant)| piece == open && at.elapsed() < ROUND_INTERVAL) {
             continue;
@@ -151,7 +151,7 @@ impl Round {
                     remember_mounts(archive);
                     let to: Arc<dyn Tree> = Arc::new(DiskVolume::new(archive.clone()));
                     let keys = self.audit.archive_keys(&self.control.state());
-                    let place = ArchivePlace { to: &to, place: &archive.display().to_string(), keys: keys.as_ref() };
+                    let place = ArchivePlace { to: &to, place: &archive.display().to_string(), keys: &keys };
                     log.remove_old(Destination::Archive(place), now, &continues)?
                 }
             };

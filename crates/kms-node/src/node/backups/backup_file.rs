@@ -7,7 +7,7 @@ use crate::node::membership::registration::Registration;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_control::ControlNode;
-use kms_core::control::{FormatLevel, LossRecord};
+use kms_core::control::LossRecord;
 use kms_core::recovery::backup::{BackupOrigin, Coverage, KeyBackup, SharedBackup};
 use kms_core::regional::{Removal, Stamp};
 use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
@@ -78,11 +78,9 @@ impl Snapshot {
     /// Reads the published state.
     pub(crate) fn take(source: &BackupSource, recipient: &BackupRecipient) -> Self {
         // The time is read before the rows, so that a key that is destroyed meanwhile counts as destroyed afterwards.
-        let mut header = header(source, recipient);
+        let header = header(source, recipient);
         source.service.published().read(|regional, control| {
-            let is_stamped = control.format_level() >= FormatLevel::STAMPS;
-            header.signing_key_id = is_stamped.then(|| source.registration.signer.public().id());
-            let removals = regional.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
+            let removals = regional.removals().map(|(removal, stamp)| (removal.clone(), stamp));
             let (shared, keys) = (SharedBackup::of(control), KeyBackup::all(&header.region, regional, control));
             let losses = control.loss_record(&header.region);
             Self {
@@ -99,7 +97,6 @@ impl Snapshot {
 
     /// Adds what the state covers. A Region that restores itself also passes what it is `lacking`, and can then open the file.
     pub(crate) fn covering(self, covered: Coverage, lacking: Option<Lacking>) -> Self {
-        let covered = if self.header.signing_key_id.is_some() { covered } else { Coverage::default() };
         Self { covered, lacking, ..self }
     }
 
@@ -125,19 +122,19 @@ impl Snapshot {
         for item in covered.chain(removals).chain(self.losses.map(BackupItem::Losses)) {
             sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
         }
-        if self.header.signing_key_id.is_some() {
-            let mut page = source.service.revoked_grants(None).map_err(BackupError::from)?;
-            while let Some((last, _)) = page.last() {
-                let next = source.service.revoked_grants(Some(last)).map_err(BackupError::from)?;
-                let item = BackupItem::Removals(std::mem::replace(&mut page, next));
-                sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
-            }
-            // Tombstones may have been dropped since the state was read.
-            let dropped = source.service.tombstones_dropped_before().map_err(BackupError::from)?;
-            if let Some(item) = dropped.map(|stamp| BackupItem::Removals(vec![(Removal::Tombstones, stamp)])) {
-                sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
-            }
+
+        let mut page = source.service.revoked_grants(None).map_err(BackupError::from)?;
+        while let Some((last, _)) = page.last() {
+            let next = source.service.revoked_grants(Some(last)).map_err(BackupError::from)?;
+            let item = BackupItem::Removals(std::mem::replace(&mut page, next));
+            sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
         }
+        // Tombstones may have been dropped since the state was read.
+        let dropped = source.service.tombstones_dropped_before().map_err(BackupError::from)?;
+        if let Some(item) = dropped.map(|stamp| BackupItem::Removals(vec![(Removal::Tombstones, stamp)])) {
+            sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
+        }
+
         for row in self.shared.rows() {
             let row = source.service.shared_row_for_backup(row, recipient).map_err(BackupError::from)?;
             let record = sealer.seal(&encode_shared(&SharedBackup::from_iter([row])), [], entropy);
@@ -162,18 +159,14 @@ impl Snapshot {
     }
 }
 
-/// Begins a file. Only a Region that restores itself passes what it is `lacking`. Its sealing key then opens the file too,
-/// once the format level allows that.
+/// Begins a file. Only a Region that restores itself passes what it is `lacking`. Its sealing key then opens the file too.
 pub(crate) fn begin(
     source: &BackupSource,
-    mut header: BackupHeader,
+    header: BackupHeader,
     recipient: &BackupRecipient,
     lacking: Option<Lacking>,
 ) -> Result<(BackupSealer, Vec<u8>), CryptoError> {
-    // Versions without stamps refuse a header with this mark. An empty store has no stamps whatever the cluster's version.
-    header.is_partial &= header.signing_key_id.is_some() || source.has_no_cluster();
-
-    let Some(lacking) = lacking.filter(|_| header.signing_key_id.is_some()) else {
+    let Some(lacking) = lacking else {
         return BackupSealer::begin(recipient, &encode_header(&header), &SystemEntropy);
     };
     let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, lacking, ..header });
@@ -188,9 +181,10 @@ pub(crate) fn begin(
 /// Returns the header of a backup that is made now.
 pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> BackupHeader {
     let head = source.audit.status().head;
-    let (level, cluster_keys, regions) = source.service.published().read(|_, control| {
-        (control.format_level(), installation::cluster_keys(control), installation::regions(control))
-    });
+    let (cluster_keys, regions) = source
+        .service
+        .published()
+        .read(|_, control| (installation::cluster_keys(control), installation::regions(control)));
     BackupHeader {
         cluster_id: source.cluster_id.clone(),
         region: source.service.region().clone(),
@@ -199,11 +193,11 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         audit_sequence: head.sequence,
         audit_hash: head.hash.to_string(),
         recipient: recipient.fingerprint(),
-        signing_key_id: (level >= FormatLevel::STAMPS).then(|| source.registration.signer.public().id()),
+        signing_key_id: Some(source.registration.signer.public().id()),
         region_data_key: Vec::new(),
         is_partial: false,
         lacking: Vec::new(),
-        authorities: if level >= FormatLevel::EVIDENCE { installation::authorities(&source.tls) } else { Vec::new() },
+        authorities: installation::authorities(&source.tls),
         follows: 0,
         cluster_keys,
         regions,

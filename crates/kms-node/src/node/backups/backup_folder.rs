@@ -28,9 +28,10 @@ use super::positions::Reached;
 use super::staleness::{Staleness, UnmergedFiles};
 use crate::config::{BackupFolderConfig, NodeConfig};
 use kms_backup::{FolderFile, Generation};
-use kms_core::control::{ControlChange, FormatLevel, LossRecord, Positions};
+use kms_core::control::{ControlChange, LossRecord, Positions};
 use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::backup_folder::{Evidence, lacks_import};
+use kms_core::recovery::legacy;
 use kms_core::verdict;
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
@@ -87,9 +88,6 @@ struct Health {
     since: Instant,
     /// Why the last full backup could not be written.
     full_fault: Option<String>,
-    /// Whether the last complete full backup and its file of changes have stamps. The Region cannot restore itself from
-    /// files without them.
-    has_stamps: bool,
     /// The facts with which the Region began the last complete full backup.
     written: Facts,
     generation: Option<Generation>,
@@ -143,6 +141,8 @@ enum Phase {
     /// The control log lacks the Region's signing key, so a restore could not verify what the Region signs. A new Region
     /// that restores itself also waits here for the founding of its cluster to end.
     Registering,
+    /// The cluster is being migrated. The folder is only read, because it may show that the store is stale.
+    Migrating,
     /// The folder is opened for the first time since the start of the node.
     Opening,
     /// Before that, the store gets what it lacks of the folder.
@@ -159,7 +159,7 @@ impl Health {
     }
 
     const fn is_starting(&self) -> bool {
-        matches!(self.phase, Phase::Registering | Phase::Opening)
+        matches!(self.phase, Phase::Registering | Phase::Migrating | Phase::Opening)
     }
 }
 
@@ -179,7 +179,6 @@ impl BackupFolder {
             phase: Phase::Registering,
             since: Instant::now(),
             full_fault: None,
-            has_stamps: false,
             written: Facts::default(),
             generation: None,
             removal_fault: None,
@@ -226,12 +225,12 @@ impl BackupFolder {
     pub(crate) fn status(&self) -> BackupFolderStatus {
         let health = self.health.borrow().clone();
         let waits = self.waits(&health);
-        let needs_stamps = self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS);
         let has_present_facts = health.written == self.facts();
         let (state, refusal) = match health.phase {
             Phase::Registering => ("opening", "the control log does not have this Region's keys yet".to_owned()),
+            Phase::Migrating => ("opening", "the cluster is being migrated".to_owned()),
             Phase::Opening | Phase::Merging => ("opening", String::new()),
-            Phase::Current if has_present_facts && (health.has_stamps || !needs_stamps) => ("current", String::new()),
+            Phase::Current if has_present_facts => ("current", String::new()),
             Phase::CatchingUp | Phase::Current => ("catching up", String::new()),
             Phase::Failed(fault) => ("failed", fault),
         };
@@ -287,10 +286,9 @@ impl BackupFolder {
         self.health.borrow().evidence.lacks_changes() || self.published.awaits_changes()
     }
 
-    /// Returns whether `backup.self_restore` is in force. Until an upgrade is finished, the Region writes no file that it
-    /// could merge, so it answers as the earlier version did.
+    /// Returns whether `backup.self_restore` is in force. A Region without stamps has no file that it could merge.
     fn restores_itself(&self) -> bool {
-        self.config.self_restore && self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS)
+        self.config.self_restore && !self.published.read(|_, control| legacy::lacks_stamps(control))
     }
 
     /// Records that the store is new or a copy; durable afterwards.
@@ -384,6 +382,10 @@ impl BackupFolder {
             // `following` reports a volume that hangs.
             let _merged = health.wait_for(|health| !health.delays_start).await.is_ok();
         }
+    }
+
+    fn is_below_floor(&self) -> bool {
+        self.published.read(|_, control| control.is_below_floor())
     }
 
     fn ledger(&self) -> &Ledger {
@@ -493,6 +495,8 @@ impl BackupFolder {
     pub(crate) async fn opened(&self, adds_material: bool) {
         let since = match &*self.health.borrow() {
             Health { phase: Phase::Registering, .. } if adds_material => Instant::now(),
+            Health { phase: Phase::Migrating, .. } if self.is_below_floor() => return,
+            Health { phase: Phase::Migrating, .. } => Instant::now(),
             health if health.is_starting() => health.since,
             _ => return,
         };
@@ -523,7 +527,7 @@ impl BackupFolder {
         }
     }
 
-    /// Asks for a full backup, because a snapshot has replaced the control state, or backups have more of it now.
+    /// Asks for a full backup, because a snapshot has replaced the control state, or its format level has risen.
     pub(crate) fn replaced(&self) {
         self.needs_full.store(true, Ordering::Release);
     }

@@ -2,7 +2,7 @@
 //! Their signing keys tell the clusters of an installation apart.
 
 use crate::tls::NodeTls;
-use kms_core::control::{CLUSTER_KEYS_MAX, ClusterKeys, ControlState, FormatLevel, RegionRole, ShortKeyId};
+use kms_core::control::{CLUSTER_KEYS_MAX, ClusterKeys, ControlState, RegionRole, ShortKeyId};
 use kms_crypto::SigningPublicKey;
 use kms_proto::backup_codec::BackupHeader;
 use kms_types::RegionName;
@@ -22,9 +22,6 @@ pub(crate) fn is_of_installation(header: &BackupHeader, authorities: &[u64]) -> 
 
 /// Returns [`BackupHeader::cluster_keys`]. If the cluster has too many, those of its members come first.
 pub(crate) fn cluster_keys(control: &ControlState) -> ClusterKeys {
-    if control.format_level() < FormatLevel::APPLICATIONS {
-        return ClusterKeys::default();
-    }
     let (members, departed): (Vec<_>, Vec<_>) = control.regions().partition(|entry| entry.left_at.is_none());
     let present = members.iter().chain(&departed).map(|entry| &entry.signing_public_key);
     let former = members.iter().flat_map(|entry| entry.former_signing_keys.iter().rev());
@@ -35,9 +32,6 @@ pub(crate) fn cluster_keys(control: &ControlState) -> ClusterKeys {
 
 /// Returns [`BackupHeader::regions`].
 pub(crate) fn regions(control: &ControlState) -> BTreeSet<RegionName> {
-    if control.format_level() < FormatLevel::APPLICATIONS {
-        return BTreeSet::new();
-    }
     let holders = control.regions().filter(|entry| entry.left_at.is_none() && entry.role == RegionRole::Full);
     holders.map(|entry| entry.region.clone()).collect()
 }

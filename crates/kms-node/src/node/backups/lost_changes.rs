@@ -5,15 +5,13 @@
 
 use super::reporter::propose;
 use kms_control::ControlNode;
-use kms_core::control::{ControlState, FormatLevel, LossRecord, LostItems, RecoveryBody};
+use kms_core::control::{ControlState, LossRecord, LostItems, RecoveryBody};
 use kms_store::{Keyspace, Store, StoreError};
 use kms_types::RegionName;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
 const ITEMS_KEY: &[u8] = b"backup/lost-changes";
-/// The item that `status` shows for a backup's loss record below format level 11, where the control log cannot store one.
-const LATER_RECORD: &str = "any later change of the principals file or the backup recipient";
 
 /// The list of one store.
 #[derive(Debug)]
@@ -61,11 +59,6 @@ impl LostChanges {
         if !state.lacks_losses(region, record) {
             return Ok(());
         }
-        if state.format_level() < FormatLevel::STABLE {
-            // The cluster has gone back to before the end of its upgrade.
-            let names = record.lost_items.names.iter().cloned().chain([LATER_RECORD.to_owned()]);
-            return Ok(self.change(|stored| stored.add(names))?);
-        }
         propose(control, RecoveryBody::ReportLosses(Box::new(record.clone()))).await
     }
 
@@ -74,7 +67,7 @@ impl LostChanges {
         // The state is read first, so that a concurrent acceptance makes the report void.
         let state = control.state();
         let names = self.stored.lock().names.clone();
-        if names.is_empty() || state.format_level() < FormatLevel::STABLE {
+        if names.is_empty() || state.is_below_floor() {
             return Ok(());
         }
 
@@ -90,10 +83,7 @@ impl LostChanges {
         }
 
         self.change(|stored| stored.names.clear())?;
-        if state.format_level() >= FormatLevel::STABLE {
-            propose(control, RecoveryBody::AcceptLostItems).await?;
-        }
-        Ok(())
+        propose(control, RecoveryBody::AcceptLostItems).await
     }
 
     fn change(&self, change: impl FnOnce(&mut LostItems)) -> Result<(), StoreError> {

@@ -6,9 +6,7 @@ use super::backup_folder::BackupFolder;
 use super::positions::Reached;
 use crate::node::process::beat;
 use kms_control::ControlNode;
-use kms_core::control::{
-    ControlBody, ControlOutcome, Fork, FormatLevel, Position, Positions, RecoveryBody, ReportPositions,
-};
+use kms_core::control::{ControlBody, ControlOutcome, Fork, Position, Positions, RecoveryBody, ReportPositions};
 use kms_core::recovery::backup_folder::has_unshared_state;
 use kms_service::{Clock, ControlLog as _, PublishedState};
 use kms_store::StoreError;
@@ -168,8 +166,7 @@ impl Reporter {
 
     fn may_report(&self) -> bool {
         let region = self.published.region();
-        self.published
-            .read(|_, control| control.format_level() >= FormatLevel::EVIDENCE && control.region(region).is_some())
+        self.published.read(|_, control| !control.is_below_floor() && control.region(region).is_some())
     }
 
     fn has_unreported(&self) -> bool {

@@ -1,5 +1,5 @@
 //! Keeps the control log's record of destroyed single-Region keys up to date. Destructions wait in the store until a
-//! majority can be reached. Also completes the tombstones after an upgrade, and drops old ones.
+//! majority can be reached. Also drops old tombstones.
 
 use crate::node::process::beat;
 use kms_service::{Progress, Service};
@@ -16,10 +16,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn run(service: Arc<Service>, shutdown: CancellationToken) {
     let (mut searched, mut read) = (Instant::now(), None);
-    let mut completed_level = None;
     loop {
         let reporting = async {
-            service.complete_tombstones(&mut completed_level).await?;
             if searched.elapsed() >= SEARCH_INTERVAL && service.drop_old_tombstones(&mut read).await? == Progress::Quiet
             {
                 searched = Instant::now();

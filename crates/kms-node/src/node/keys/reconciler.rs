@@ -154,8 +154,8 @@ impl kms_control::ControlObserver for Observer {
         self.missing.check(keys.iter().copied());
         self.pending.note_changed(keys.iter().copied());
         self.pending.add(keys);
-        // With another sealing key in its line, this Region may open other boxes.
-        if has_new_entry {
+        // With another sealing key in its line, this Region may open other boxes. Below the floor, most steps have waited.
+        if has_new_entry || changes.iter().any(|change| matches!(change, ControlChange::PutFormatLevel(_))) {
             self.pending.add(all_multi_region_keys(&self.published));
         }
     }
@@ -269,8 +269,9 @@ pub(crate) async fn run(
                     permits.free(key_id, on_network, matches!(result, Ok(None)), &pending);
                     match result {
                         Ok(None | Some(Progress::Quiet)) => {}
-                        // The end of the review adds every key again.
+                        // The end of the review adds every key again, and so does a new format level.
                         Ok(Some(Progress::Waiting)) if service.published().may_be_behind() => {}
+                        Ok(Some(Progress::Waiting)) if service.published().read(|_, it| it.is_below_floor()) => {}
                         Ok(Some(Progress::Waiting)) => { later.insert((Instant::now() + WAITING_PAUSE, key_id)); }
                         Err(error) => {
                             tracing::warn!(%key_id, %error, "a key could not be synchronised; it will be retried");

@@ -108,9 +108,7 @@ impl OwnFingerprints {
     /// Returns the fingerprints of the files in use that the Region's entry lacks, and can have at this level.
     pub(super) fn unreported(&self, entry: &RegionEntry, level: FormatLevel) -> BTreeMap<FileKind, String> {
         let mut files = self.to_report(&entry.recovery.fingerprints);
-        if level >= FormatLevel::STABLE {
-            files.extend(self.certificate(level).map(|certificate| (FileKind::Certificate, certificate)));
-        }
+        files.extend(self.certificate(level).map(|certificate| (FileKind::Certificate, certificate)));
         files.retain(|kind, own| entry.recovery.fingerprints.present(*kind).unwrap_or_default() != own.as_str());
         files
     }

@@ -17,9 +17,7 @@ use crate::node::key_hierarchy::region_keys;
 use crate::node::keys::reconciler::{self, PendingKeys};
 use crate::node::process::beat;
 use kms_control::ControlNode;
-use kms_core::control::{
-    ControlBody, ControlOutcome, FormatLevel, RecoveryBody, RegionEntry, RegionRole, RegisterRegion,
-};
+use kms_core::control::{ControlBody, ControlOutcome, RecoveryBody, RegionEntry, RegionRole, RegisterRegion};
 use kms_crypto::{Entropy, SealingKey};
 use kms_service::{ControlLog as _, FormerKeys, Service};
 use kms_store::Store;
@@ -62,8 +60,6 @@ pub(crate) struct Registrar {
     kept: Option<Vec<u8>>,
     /// The former kept keys that were tried with the root key, and those that it opened.
     former: (Vec<Vec<u8>>, FormerKeys),
-    /// Whether the entry has yet to show that this Region lost its store.
-    loss_to_report: bool,
 }
 
 impl std::fmt::Debug for Registrar {
@@ -74,15 +70,7 @@ impl std::fmt::Debug for Registrar {
 
 impl Registrar {
     pub(crate) fn new(parts: RegistrarParts) -> Self {
-        Self {
-            generation: None,
-            parts,
-            followed: false,
-            refused: None,
-            kept: None,
-            former: Default::default(),
-            loss_to_report: false,
-        }
+        Self { generation: None, parts, followed: false, refused: None, kept: None, former: Default::default() }
     }
 
     /// Takes step after step until shutdown.
@@ -107,6 +95,8 @@ impl Registrar {
     }
 
     async fn step(&mut self) -> anyhow::Result<Duration> {
+        self.parts.control.until_floor().await;
+
         let generation = self.parts.hierarchy.root_key_change.generation();
         if std::mem::replace(&mut self.generation, generation) != generation {
             (self.refused, self.kept, self.former.0) = (None, None, Vec::new());
@@ -188,9 +178,7 @@ impl Registrar {
         }
         // The control log must record the loss before the node adopts the keys. The node then reports its imports as
         // missing, and would not notice the loss again after a crash.
-        self.report_loss(entry).await;
-        let can_record = self.parts.control.state().format_level() >= FormatLevel::SIGNING_KEYS;
-        anyhow::ensure!(!(can_record && self.loss_to_report), "the control log has not recorded the loss of the store");
+        anyhow::ensure!(self.report_loss(entry).await, "the control log has not recorded the loss of the store");
         let (keks, signer) = (Arc::clone(&self.parts.hierarchy.keks), Arc::clone(&self.parts.registration.signer));
         spawn_blocking(move || KekRotation::adopt_keys(&keks, keys, &signer)).await??;
         tracing::warn!(
@@ -225,20 +213,11 @@ impl Registrar {
     /// Keeps the Region's own keys in the entry, for the loss of its disk.
     async fn keep_keys(&mut self, entry: &RegionEntry) -> anyhow::Result<Duration> {
         let present = entry.recovery.wrapped_keys.clone();
-        let needed = match entry.role {
-            RegionRole::Full => FormatLevel::RECOVERY,
-            RegionRole::Witness => FormatLevel::SIGNING_KEYS,
-        };
-        let level = self.parts.control.state().format_level();
-        let readable = level >= needed;
-        if !readable || self.kept.as_ref() == Some(&present) {
+        if self.kept.as_ref() == Some(&present) {
             self.parts.hierarchy.root_key_change.kept(self.generation);
-            if self.loss_to_report {
-                self.report_loss(entry).await;
-            }
-            // A new cluster is about to leave the first level, and its backup folders wait for the kept keys.
-            return Ok(if level == FormatLevel::FIRST { STEP_PAUSE } else { SETTLED_PAUSE });
+            return Ok(SETTLED_PAUSE);
         }
+
         let (config, store, entropy) =
             (self.parts.hierarchy.keks.root_keys(), Arc::clone(&self.parts.store), Arc::clone(&self.parts.entropy));
         let (keks, old) = (self.parts.registration.keyring.keks(), entry.clone());
@@ -270,24 +249,22 @@ impl Registrar {
     async fn report_fingerprints(&self, entry: &RegionEntry) {
         let level = self.parts.control.state().format_level();
         let changed = self.parts.fingerprints.unreported(entry, level);
-        if !changed.is_empty() && level >= FormatLevel::STAMPS {
+        if !changed.is_empty() {
             self.propose(ControlBody::Recovery(RecoveryBody::ReportFingerprints(changed))).await;
         }
-        if self.parts.control.state().format_level() >= FormatLevel::STABLE
-            && let Some(secrets) = self.parts.fingerprints.unreported_secrets(entry)
-        {
+        if let Some(secrets) = self.parts.fingerprints.unreported_secrets(entry) {
             self.propose(ControlBody::Recovery(RecoveryBody::ReportSecrets(secrets))).await;
         }
     }
 
-    /// Records in the entry that the store was lost. Below the format level for it, `keep_keys` reports the loss later.
-    async fn report_loss(&mut self, entry: &RegionEntry) {
+    /// Records in the entry that the store was lost. Returns whether that took effect.
+    async fn report_loss(&self, entry: &RegionEntry) -> bool {
         let body = RecoveryBody::KeepKeys {
             sealing_public_key: entry.sealing_public_key.clone(),
             wrapped: entry.recovery.wrapped_keys.clone(),
             store_lost: true,
         };
-        self.loss_to_report = !self.propose(ControlBody::Recovery(body)).await;
+        self.propose(ControlBody::Recovery(body)).await
     }
 
     async fn register(&self) {

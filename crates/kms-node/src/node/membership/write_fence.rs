@@ -83,7 +83,8 @@ pub(crate) fn forget(data_dir: &Path) -> std::io::Result<()> {
     remove(&marker(data_dir))
 }
 
-/// The regional log as requests see it: it refuses new material while the store is closed or the node is leaving.
+/// The regional log as requests see it. It refuses new material while the store is closed or the node is leaving, and callers' changes
+/// below the floor.
 #[derive(Debug)]
 pub(crate) struct FencedLog {
     pub(crate) log: Arc<dyn RegionalLog>,
@@ -118,6 +119,12 @@ impl FencedLog {
 
 impl RegionalLog for FencedLog {
     fn submit(&self, body: RegionalBody) -> PortFuture<'_, Result<RegionalOutcome, RegionalLogError>> {
+        if (body.is_own_change() || body.adds_material())
+            && let Err(error) = self.control.check_floor()
+        {
+            return Box::pin(std::future::ready(Err(RegionalLogError::BelowFloor(error))));
+        }
+
         let is_new = body.adds_material() || matches!(&body, RegionalBody::Merge(merge) if !merge.materials.is_empty());
         if is_new { Box::pin(self.submit_new_material(body)) } else { self.log.submit(body) }
     }

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 
 /// Requests on their way to one Region: as many as its server allows streams on a connection.
 const REQUESTS_MAX: usize = 256;
@@ -159,10 +159,6 @@ impl Forwarder {
                 }
                 let response = wire::response_from_pb(answer).ok_or(WireError::InternalFailure)?;
                 return Ok(Forwarded { response, is_authenticated });
-            }
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                let reason = format!("Region {region} runs a version that takes no forwarded requests");
-                return Err(link.refusal(reason).await);
             }
             Ok(Err(status)) => status.message().to_owned(),
             Err(_elapsed) => format!("no answer within {:?}", self.deadline),

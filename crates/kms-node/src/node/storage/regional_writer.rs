@@ -21,7 +21,7 @@ use kms_proto::regional_codec::{self, Row};
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
 use kms_types::{KeyId, KeyMaterialId};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -76,8 +76,6 @@ struct Submission {
 /// Commands that the writer has applied to its own state only.
 struct Folded {
     changes: Vec<RegionalChange>,
-    /// Positions of the changes that no caller has made.
-    corrections: BTreeSet<usize>,
     /// Whether one of the changes advances the position of the Region.
     has_own_change: bool,
     rows: Vec<Row>,
@@ -232,10 +230,10 @@ impl Writer {
     fn commit(&mut self, waiting: &mut VecDeque<Submission>, record: &ChangeRecord) -> Result<(), StoreError> {
         let mut folder = record.folder().map(|folder| folder.batch());
         let refuses_material = folder.as_ref().is_some_and(|folder| !folder.is_open());
-        let Folded { changes, corrections, has_own_change, mut rows, commands } = self.fold(waiting, refuses_material);
+        let Folded { changes, has_own_change, mut rows, commands } = self.fold(waiting, refuses_material);
         if let Some(folder) = &mut folder {
             let adds_material = commands.iter().any(|(submission, _)| submission.body.adds_material());
-            rows.extend(folder.record(self.clock.now(), &changes, &corrections, &self.state, adds_material));
+            rows.extend(folder.record(self.clock.now(), &changes, &self.state, adds_material));
             if adds_material && !folder.is_open() {
                 // The batch is folded again, and its new material is refused then.
                 self.state = self.published.read(|regional, _| regional.clone());
@@ -274,7 +272,7 @@ impl Writer {
 
     /// Applies waiting commands to the thread's own state, until a batch is full.
     fn fold(&mut self, waiting: &mut VecDeque<Submission>, refuses_material: bool) -> Folded {
-        let (mut changes, mut corrections, mut rows) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let (mut changes, mut rows) = (Vec::new(), Vec::new());
         let (mut commands, mut bytes, mut has_own_change) = (Vec::with_capacity(waiting.len()), 0, false);
         while bytes < BATCH_BYTES_MAX
             && let Some(Submission { mut body, reply }) = waiting.pop_front()
@@ -313,14 +311,11 @@ impl Writer {
                 bytes += row.key.len() + row.value.as_ref().map_or(0, Vec::len);
                 rows.push(row);
             }
-            if matches!(command.body, RegionalBody::Merge(_)) {
-                corrections.extend(changes.len()..changes.len() + applied.changes.len());
-            }
             has_own_change |= command.body.is_own_change() && !applied.changes.is_empty();
             changes.extend(applied.changes);
             commands.push((Submission { body: command.body, reply }, applied.outcome));
         }
-        Folded { changes, corrections, has_own_change, rows, commands }
+        Folded { changes, has_own_change, rows, commands }
     }
 
     /// Gives the state the stored tombstones that a command needs, until the end of the batch.

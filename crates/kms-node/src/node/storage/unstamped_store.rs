@@ -1,7 +1,7 @@
 //! Gives stamps to a store that a version without them has written last; see `kms_core::recovery::legacy`.
 //!
-//! Until `upgrade finish`, that version can open the store again. It ignores the rows of stamps, so they are void
-//! afterwards. The sequence number of the regional log shows whether it has written.
+//! Versions 0.3 to 0.6 let such a version open the store again until `upgrade finish`. It ignores the rows of stamps, so they are
+//! void afterwards. The sequence number of the regional log shows whether it has written.
 
 use super::regional_rows;
 use super::regional_writer::{SEQUENCE_KEY, STAMPED_SEQUENCE_KEY};

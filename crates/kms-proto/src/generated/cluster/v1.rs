@@ -80,23 +80,12 @@ pub struct DescribeBackupFolderResponse {
     /// For each signature of the request: whether this Region has made it, with a key that the control log has.
     #[prost(bool, repeated, tag = "2")]
     pub is_own: ::prost::alloc::vec::Vec<bool>,
-    /// The lost cluster that this one was restored from; without keys if there is none. Absent before 0.5.
+    /// The lost cluster that this one was restored from; without keys if there is none.
     #[prost(message, optional, tag = "60")]
     pub restored_from: ::core::option::Option<ClusterKeys>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AmendKeysRequest {
-    /// Each a meridian.state.v1.Amendment; at most 1,000.
-    #[prost(bytes = "vec", repeated, tag = "1")]
-    pub amendments: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AmendKeysResponse {}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfirmRestoreRequest {
-    /// From the command line of 0.2. Names do not show how much was restored, so they have no effect.
-    #[prost(string, repeated, tag = "1")]
-    pub generations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The files that have been merged.
     #[prost(message, repeated, tag = "40")]
     pub files: ::prost::alloc::vec::Vec<MergedFile>,
@@ -157,12 +146,6 @@ pub mod backup_folder_client {
         ) -> rpc::Reply<'_, super::DescribeBackupFolderResponse> {
             self.0.unary("/meridian.cluster.v1.BackupFolder/DescribeBackupFolder", request)
         }
-        pub fn amend_keys(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AmendKeysRequest>,
-        ) -> rpc::Reply<'_, super::AmendKeysResponse> {
-            self.0.unary("/meridian.cluster.v1.BackupFolder/AmendKeys", request)
-        }
         pub fn confirm_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::ConfirmRestoreRequest>,
@@ -179,10 +162,6 @@ pub mod backup_folder_server {
             &self,
             request: tonic::Request<super::DescribeBackupFolderRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::DescribeBackupFolderResponse>>> + Send;
-        fn amend_keys(
-            &self,
-            request: tonic::Request<super::AmendKeysRequest>,
-        ) -> impl Future<Output = tonic::Result<tonic::Response<super::AmendKeysResponse>>> + Send;
         fn confirm_restore(
             &self,
             request: tonic::Request<super::ConfirmRestoreRequest>,
@@ -194,9 +173,6 @@ pub mod backup_folder_server {
             match call.path() {
                 "/meridian.cluster.v1.BackupFolder/DescribeBackupFolder" => {
                     call.unary(it, |it, request| Box::pin(it.describe_backup_folder(request)))
-                }
-                "/meridian.cluster.v1.BackupFolder/AmendKeys" => {
-                    call.unary(it, |it, request| Box::pin(it.amend_keys(request)))
                 }
                 "/meridian.cluster.v1.BackupFolder/ConfirmRestore" => {
                     call.unary(it, |it, request| Box::pin(it.confirm_restore(request)))
@@ -289,7 +265,7 @@ pub struct StatusResponse {
     /// For each Region that this one does not reach, the number of keys whose primary Region it is. No number is zero.
     #[prost(btree_map = "string, uint64", tag = "300")]
     pub keys_by_unreachable_primary: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
-    /// What is wrong with this Region; absent before 0.4.
+    /// What is wrong with this Region.
     #[prost(message, optional, tag = "310")]
     pub verdict: ::core::option::Option<Verdict>,
     /// How long this Region accepts principals of the directory without confirmation by a majority. Absent on a witness.
@@ -310,7 +286,7 @@ pub struct StatusResponse {
     /// Keys that are set aside; see ListSetAside.
     #[prost(uint64, tag = "50")]
     pub set_aside_count: u64,
-    /// Keys whose deletion is scheduled, including primary keys that wait for their replicas. Absent before 0.6.
+    /// Keys whose deletion is scheduled, including primary keys that wait for their replicas.
     #[prost(uint64, optional, tag = "320")]
     pub keys_pending_deletion: ::core::option::Option<u64>,
     /// The earliest of these deletions that has a date and is not held.
@@ -954,7 +930,7 @@ pub struct CountCopiesResponse {
     pub unknown: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "6")]
     pub silent: ::prost::alloc::vec::Vec<SilentRegion>,
-    /// The fields above include disabled replicas, which keep the material but serve no request. Absent before version 0.5.
+    /// The fields above include disabled replicas, which keep the material but serve no request.
     #[prost(message, optional, tag = "7")]
     pub enabled: ::core::option::Option<EnabledCopies>,
 }
@@ -1215,7 +1191,7 @@ pub struct ListUsersRequest {
     /// Empty for all accounts.
     #[prost(string, tag = "1")]
     pub account: ::prost::alloc::string::String,
-    /// Return pages of about 1 MiB. Without it, a list of more than 64 MiB is refused.
+    /// A page has about 1 MiB. Nodes of 0.6 return pages only if this is set, and later ones always do.
     #[prost(bool, tag = "2")]
     pub paged: bool,
     /// Continue after this user.
@@ -1238,12 +1214,7 @@ pub struct EnableUserRequest {
     pub enabled: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteUserResponse {
-    /// The upgrade of the cluster is not finished, so the deletion is not remembered. A principal that is created under the
-    /// same name then gets the access that policies and grants give to that name.
-    #[prost(bool, tag = "1")]
-    pub forgotten: bool,
-}
+pub struct DeleteUserResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateAccessKeyResponse {
     #[prost(message, optional, tag = "1")]
@@ -2145,7 +2116,7 @@ pub struct DescribeSealingKeyResponse {
     #[prost(bool, tag = "8")]
     pub kept: bool,
     /// Whether the keys that await confirmation include a new sealing key, so that everything is sealed again. False if only
-    /// the signing key is new; absent if no keys wait, and in earlier versions.
+    /// the signing key is new; absent if no keys wait.
     #[prost(bool, optional, tag = "9")]
     pub sealing_key_is_new: ::core::option::Option<bool>,
     /// The public keys in force, from which `fingerprint` follows.
@@ -2153,7 +2124,7 @@ pub struct DescribeSealingKeyResponse {
     pub sealing_public_key: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "11")]
     pub signing_public_key: ::prost::alloc::vec::Vec<u8>,
-    /// With `with_loss`, if a new sealing key awaits confirmation. Absent in earlier versions.
+    /// With `with_loss`, if a new sealing key awaits confirmation.
     #[prost(message, optional, tag = "12")]
     pub reseal: ::core::option::Option<ResealPlan>,
 }
@@ -2342,7 +2313,7 @@ pub struct ListRolesRequest {
     /// Empty for all accounts.
     #[prost(string, tag = "1")]
     pub account: ::prost::alloc::string::String,
-    /// Return pages of about 1 MiB. Without it, a list of more than 64 MiB is refused.
+    /// A page has about 1 MiB. Nodes of 0.6 return pages only if this is set, and later ones always do.
     #[prost(bool, tag = "2")]
     pub paged: bool,
     /// Continue after this role.
@@ -2365,12 +2336,7 @@ pub struct EnableRoleRequest {
     pub enabled: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteRoleResponse {
-    /// The upgrade of the cluster is not finished, so the deletion is not remembered. A principal that is created under the
-    /// same name then gets the access that policies and grants give to that name.
-    #[prost(bool, tag = "1")]
-    pub forgotten: bool,
-}
+pub struct DeleteRoleResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PutRoleTrustRequest {
     #[prost(message, optional, tag = "1")]
@@ -2671,7 +2637,7 @@ pub struct AcceptedKey {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetResidencyRulesRequest {
-    /// Return pages of about 1 MiB instead of all rules.
+    /// A page has about 1 MiB. Nodes of 0.6 return pages only if this is set, and later ones always do.
     #[prost(bool, tag = "1")]
     pub paged: bool,
     /// Continue with the rule at this position, starting at 0.
@@ -2701,13 +2667,13 @@ pub struct CheckResidencyRulesRequest {
     /// The rules to check; absent for those in force.
     #[prost(message, optional, tag = "1")]
     pub rules: ::core::option::Option<RuleList>,
-    /// Return pages. If `truncated` is set, continue with `next_after`.
+    /// Nodes of 0.6 return pages only if this is set, and later ones always do.
     #[prost(bool, tag = "2")]
     pub paged: bool,
     /// Continue after this key ID.
     #[prost(string, tag = "3")]
     pub after_key_id: ::prost::alloc::string::String,
-    /// Also list the violations in other Regions that this one knows of. Needs `paged`.
+    /// Also list the violations in other Regions that this one knows of.
     #[prost(bool, tag = "70")]
     pub all_holders: bool,
 }
@@ -2720,7 +2686,7 @@ pub struct RuleList {
 pub struct CheckResidencyRulesResponse {
     #[prost(message, repeated, tag = "1")]
     pub violations: ::prost::alloc::vec::Vec<RuleViolation>,
-    /// More violations exist than were returned.
+    /// More violations exist. Call again with `after_key_id` set to `next_after`.
     #[prost(bool, tag = "2")]
     pub truncated: bool,
     /// Keys that the Region does not install because a rule in force forbids them there.
@@ -3191,10 +3157,10 @@ pub struct AuditFilter {
     /// "success", "failure", "denied", or an error code.
     #[prost(string, tag = "6")]
     pub outcome: ::prost::alloc::string::String,
-    /// The record's requestID. Regions of version 0.1 ignore it.
+    /// The record's requestID.
     #[prost(string, tag = "7")]
     pub request_id: ::prost::alloc::string::String,
-    /// Only calls that the agent has failed over. Regions before version 0.5 ignore it.
+    /// Only calls that the agent has failed over.
     #[prost(bool, tag = "8")]
     pub only_failovers: bool,
 }
@@ -3208,12 +3174,11 @@ pub struct SearchAuditRequest {
     /// The position where an earlier search ended.
     #[prost(message, optional, tag = "3")]
     pub after: ::core::option::Option<AuditCursor>,
-    /// Lets pages have groups of equal calls in place of records. Applies only to a filter by time alone. Regions before
-    /// version 0.5 ignore it.
+    /// Lets pages have groups of equal calls in place of records. Applies only to a filter by time alone.
     #[prost(message, optional, tag = "4")]
     pub grouping: ::core::option::Option<AuditGrouping>,
     /// Only these records. The search then continues after damage, returns no altered record, and names the holes. Every page
-    /// after which it can be continued has `next`, and the last one has `ended`. Regions before version 0.6 ignore it.
+    /// after which it can be continued has `next`, and the last one has `ended`.
     #[prost(message, optional, tag = "5")]
     pub range: ::core::option::Option<AuditRange>,
 }
@@ -3338,8 +3303,7 @@ pub struct TailAuditRequest {
     pub count: u32,
     #[prost(bool, tag = "3")]
     pub follow: bool,
-    /// With `follow`: every page has a `position`, and a page comes at least every three seconds. Regions before version
-    /// 0.4 ignore this field and the following ones.
+    /// With `follow`: every page has a `position`, and a page comes at least every three seconds.
     #[prost(bool, tag = "75")]
     pub positions: bool,
     /// With `follow`: continue at an earlier position instead of sending the last `count` records.
@@ -3348,7 +3312,7 @@ pub struct TailAuditRequest {
     /// With `resume`: send every line as it is, without a filter. The call is recorded as MirrorAuditLog.
     #[prost(bool, tag = "77")]
     pub mirror: bool,
-    /// With `mirror`: send `packed_records` instead of `records`. Regions before version 0.5 ignore it.
+    /// With `mirror`: send `packed_records` instead of `records`.
     #[prost(bool, tag = "78")]
     pub packs: bool,
     /// Without `follow`: only these records, as in a search.
@@ -3380,7 +3344,7 @@ pub struct ReportMirrorRequest {
     pub sequence: u64,
     #[prost(bool, tag = "2")]
     pub wants_evidence: bool,
-    /// The mirror's volume. Mirrors before version 0.5 do not report it.
+    /// The mirror's volume.
     #[prost(message, optional, tag = "78")]
     pub volume: ::core::option::Option<VolumeSpace>,
     /// Why the mirror does not remove its old records; empty if it does, or has no retention.
@@ -3427,7 +3391,7 @@ pub struct AuditPage {
     /// Only within a range: whether this is the last page of the range.
     #[prost(bool, tag = "9")]
     pub ended: bool,
-    /// For a mirror: whether format level 11 is in force. From then on its folders get names that no other chain can get.
+    /// Always true in an unfiltered page. A mirror of 0.6 needs it to give its folders names that no other chain can get.
     #[prost(bool, tag = "10")]
     pub allows_unique_names: bool,
 }
@@ -3497,9 +3461,6 @@ pub struct ArchiveAuditProgress {
     /// Set in the last message, unless there was nothing to move.
     #[prost(message, optional, tag = "2")]
     pub archived: ::core::option::Option<ArchivedAudit>,
-    /// Set in the last message if the newest day was asked for and stays, because format level 10 is not in force.
-    #[prost(bool, tag = "3")]
-    pub needs_upgrade: bool,
 }
 /// What was moved.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3809,7 +3770,7 @@ pub struct NodeSetting {
     /// The contents of these files, in order.
     #[prost(string, repeated, tag = "3")]
     pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Their names without directories, in the same order. Empty before 0.6.
+    /// Their names without directories, in the same order.
     #[prost(string, repeated, tag = "4")]
     pub file_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -4192,10 +4153,10 @@ pub struct RestoreKeysResponse {
     pub keys: ::prost::alloc::vec::Vec<RestoredKey>,
     #[prost(message, repeated, tag = "2")]
     pub shared: ::prost::alloc::vec::Vec<RestoredItem>,
-    /// False in earlier versions, which add no material to existing keys and ignore `shared`.
+    /// Always true.
     #[prost(bool, tag = "3")]
     pub compares_material: bool,
-    /// False in versions before 0.3, which know no stamps.
+    /// Always true. The command of 0.6 requires it.
     #[prost(bool, tag = "40")]
     pub merges: bool,
     /// The directory with the revision in `landmarks` can have something for the cluster.
@@ -4204,7 +4165,7 @@ pub struct RestoreKeysResponse {
     /// The keys that the tombstones change.
     #[prost(message, repeated, tag = "42")]
     pub removed: ::prost::alloc::vec::Vec<RestoredKey>,
-    /// False in versions before 0.4, which ignore `new_replicas` and `prefers_backup`.
+    /// Always true. The command of 0.6 requires it.
     #[prost(bool, tag = "50")]
     pub compares_replicas: bool,
     /// With `second_cluster`: the request has a key that this cluster has created, or one of its users or roles.
@@ -4999,10 +4960,10 @@ pub struct PollResponse {
     /// The last ten breaks that this Region has declared in its audit log, newest first.
     #[prost(message, repeated, tag = "8")]
     pub audit_breaks: ::prost::alloc::vec::Vec<DeclaredAuditBreak>,
-    /// The time that `calls` took together. Absent from a node of version 0.2.
+    /// The time that `calls` took together.
     #[prost(uint64, optional, tag = "9")]
     pub calls_time_us: ::core::option::Option<u64>,
-    /// The URL of the AWS API: `api.url`, or one derived from `api.listen`. Empty from a node before version 0.4.
+    /// The URL of the AWS API: `api.url`, or one derived from `api.listen`.
     #[prost(string, tag = "65")]
     pub api_url: ::prost::alloc::string::String,
     /// The callers that this Region has throttled within the last ten minutes; at most ten, the latest first.
@@ -5146,7 +5107,7 @@ pub struct InspectKeyResponse {
     /// Whether the key is a multi-Region key with imported material.
     #[prost(bool, tag = "65")]
     pub is_imported: bool,
-    /// Absent if the Region does not have the key, and from a node of version 0.5 or earlier.
+    /// Absent if the Region does not have the key.
     #[prost(message, optional, tag = "74")]
     pub properties: ::core::option::Option<KeyProperties>,
 }
@@ -5200,7 +5161,7 @@ pub struct ListKeyPropertiesRequest {
     /// Leave out policies and grants.
     #[prost(bool, tag = "5")]
     pub without_access: bool,
-    /// Return `grant_ids` in place of `grants`. A node of version 0.5 or earlier ignores this.
+    /// Return `grant_ids` in place of `grants`.
     #[prost(bool, tag = "6")]
     pub grant_ids_only: bool,
     /// Answer even if the store may be an older copy.
@@ -5365,7 +5326,7 @@ pub struct ProposedKey {
     pub new_grants: ::prost::alloc::vec::Vec<KeyGrant>,
     #[prost(string, repeated, tag = "5")]
     pub revoked_grant_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Use the default policy of the key's account, in place of `policy`. A node of version 0.5 or earlier ignores this.
+    /// Use the default policy of the key's account, in place of `policy`.
     #[prost(bool, tag = "6")]
     pub default_policy: bool,
 }

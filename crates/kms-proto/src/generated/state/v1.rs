@@ -2665,13 +2665,3 @@ pub mod folder_record {
         CorrectedKey(::prost::alloc::vec::Vec<u8>),
     }
 }
-/// The row of a key resource, an alias or a grant in two states, as the command line of 0.2 sends it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Amendment {
-    #[prost(uint32, tag = "1")]
-    pub format: u32,
-    #[prost(message, optional, tag = "2")]
-    pub from: ::core::option::Option<BackupRow>,
-    #[prost(message, optional, tag = "3")]
-    pub to: ::core::option::Option<BackupRow>,
-}

@@ -4,9 +4,10 @@ use crate::output;
 use anyhow::Context as _;
 use kms_client::members::{Revocation, revoke_former, unrevoked};
 use kms_client::{Client, ClientError};
-use kms_setup::new_node::Directory;
-use kms_types::{CertificateId, RegionName};
+use kms_setup::new_node::{Directory, certificate_beside};
+use kms_types::{CertificateId, ClusterId, RegionName};
 use std::collections::BTreeSet;
+use std::path::Path;
 
 /// The certificates of a Region's former nodes: those on record in the cluster, and those in the operator's directories. A
 /// node that never ran has none on record.
@@ -26,6 +27,12 @@ impl FormerCertificates {
     /// Also selects those that were found for the directory of a new node.
     pub(in crate::cli) fn before(directory: &Directory) -> Self {
         Self { region: Some(directory.region().clone()), in_directories: directory.former_certificates().clone() }
+    }
+
+    /// Also selects the one in the Region's directory beside a cluster file.
+    pub(in crate::cli) fn beside(cluster_file: &Path, region: &RegionName, cluster_id: &ClusterId) -> Self {
+        let in_directories = certificate_beside(cluster_file, region, cluster_id).into_iter().collect();
+        Self { region: Some(region.clone()), in_directories }
     }
 
     /// Revokes them, or prints when and how the operator can. Returns whether any is known.

@@ -1,11 +1,10 @@
 //! `meridian region remove`: moves primaries away, ends the Region's replicas, and takes its node out of the cluster.
 
-use super::directory::base_of;
 use super::placement::Site;
 use crate::cli::certificates::former::{FormerCertificates, warn_of_unknown};
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::confirm::confirm;
-use crate::cli::node_directory::region_name;
+use crate::cli::node_args::region_name;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
@@ -81,8 +80,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
     report(&removed, format)?;
 
     if let Site::Machines(file) = site {
-        let directory = base_of(file).join(region.as_str());
-        let certificates = FormerCertificates::with_directories(region, client.cluster_id(), [directory.as_path()]);
+        let certificates = FormerCertificates::beside(file, region, client.cluster_id());
         if !certificates.revoke(&client).await? {
             warn_of_unknown(region);
         }

@@ -75,8 +75,13 @@ impl Run {
             event_ids: Arc::new(Uuid::new_v4),
             signer: Arc::new(RegionSigner::new(Arc::new(key))),
         };
-        let options =
-            WriterOptions { reserve_bytes: 0, interval: Duration::from_millis(5), ..WriterOptions::default() };
+        // A journal would have room for records on a full disk.
+        let options = WriterOptions {
+            reserve_bytes: 0,
+            journal_bytes: 0,
+            interval: Duration::from_millis(5),
+            ..WriterOptions::default()
+        };
         let log = Arc::new(AuditLog::open(ports.clone(), name(), &options).unwrap());
 
         let store = Arc::new(store);

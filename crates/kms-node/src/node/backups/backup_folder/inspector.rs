@@ -74,13 +74,14 @@ impl Inspector {
     /// Fails when the folder cannot be listed.
     pub(super) fn inspect(&mut self, files: &RegionFiles) -> anyhow::Result<Survey> {
         let (survey, mergeable) = self.survey(files)?;
-        let survey = if !mergeable.is_empty() && self.merge(files, &survey, mergeable)? {
-            let merged = self.survey(files)?.0;
-            self.folder.staleness.note_merge()?;
-            merged
-        } else {
-            survey
-        };
+        let survey =
+            if !mergeable.is_empty() && !self.folder.is_below_floor() && self.merge(files, &survey, mergeable)? {
+                let merged = self.survey(files)?.0;
+                self.folder.staleness.note_merge()?;
+                merged
+            } else {
+                survey
+            };
         self.folder.update(|health| health.delays_start = false);
         Ok(survey)
     }

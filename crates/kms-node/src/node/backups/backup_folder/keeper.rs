@@ -8,7 +8,7 @@ use super::changes_file::Appender;
 use super::inspector::Inspector;
 use super::pruning::prune;
 use super::recorder::Recorder;
-use super::survey::{Standing, Survey};
+use super::survey::Survey;
 use super::{BackupFolder, Facts, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
@@ -20,7 +20,6 @@ use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_backup::{FolderFile, Generation, Kind, Position, RegionFiles};
-use kms_core::control::FormatLevel;
 use kms_core::recovery::backup::{Coverage, Reach, Receipt};
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
@@ -40,7 +39,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(16);
 /// Time between two checks for something that others wait for.
 const SHORT_PAUSE: Duration = Duration::from_millis(20);
-/// Longest wait for a new cluster to raise its format level. An empty cluster of 0.1 stays at the first level.
+/// Longest wait until the control log has a new Region's own keys.
 const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 /// A file of changes that is larger than this and than its full backup is followed by a new full backup.
 const CHANGES_BYTES_MIN: u64 = 64 << 20;
@@ -133,6 +132,7 @@ impl Keeper {
             }
             std::thread::sleep(SHORT_PAUSE.max(started.elapsed() / 200).min(PAUSE));
         }
+        self.read_while_migrating();
         let registered = Instant::now();
         while self.is_being_founded() && registered.elapsed() < FOUNDING_WAIT && !self.shutdown.is_cancelled() {
             std::thread::sleep(SHORT_PAUSE);
@@ -169,6 +169,21 @@ impl Keeper {
         }
     }
 
+    /// Surveys the folder, and writes nothing, until the format level allows changes.
+    fn read_while_migrating(&mut self) {
+        while self.folder.is_below_floor() && !self.shutdown.is_cancelled() {
+            match self.inspector.inspect(&self.files) {
+                Ok(_) => self.folder.update(|health| health.enter(Phase::Migrating)),
+                Err(error) => self.folder.report(format!("{error:#}")),
+            }
+
+            let paused = Instant::now();
+            while paused.elapsed() < PAUSE && self.folder.is_below_floor() {
+                std::thread::sleep(SHORT_PAUSE);
+            }
+        }
+    }
+
     /// Asks for new files if the facts in the newest ones are out of date.
     fn follow_facts(&mut self) {
         let facts = self.folder.facts();
@@ -180,15 +195,14 @@ impl Keeper {
         }
     }
 
-    /// Returns whether a Region without keys cannot restore itself yet. It needs files with stamps, and its own sealing and
-    /// signing keys in the control log.
+    /// Returns whether a Region without keys cannot restore itself yet. It needs its own sealing and signing keys in the
+    /// control log.
     fn is_being_founded(&self) -> bool {
         let service = &self.source.service;
         self.folder.config.self_restore
             && service.published().read(|regional, control| {
                 let is_kept = control.region(service.region()).is_some_and(|it| !it.recovery.wrapped_keys.is_empty());
-                let level = control.format_level();
-                regional.key_count() == 0 && (level == FormatLevel::FIRST || level >= FormatLevel::STAMPS && !is_kept)
+                regional.key_count() == 0 && !is_kept
             })
     }
 
@@ -214,13 +228,12 @@ impl Keeper {
             }
         };
         let (file, taken_at) = (FolderFile { kind: Kind::Full, ..changes }, snapshot.header.origin.taken_at);
-        let is_stamped = snapshot.header.signing_key_id.is_some();
 
         // Only the merged files have changes that the cluster has lost. The next store must find them there too.
         let has_lost_changes =
             !self.folder.reached.lost.items(&self.source.control.state(), &self.files.region).is_empty();
         let settled = if has_lost_changes { survey.without_merges() } else { survey.clone() };
-        let removable = settled.removable(file, taken_at, is_stamped);
+        let removable = settled.removable(file, taken_at);
         snapshot.header = self.marked(snapshot.header);
         let written = self.covered(&settled, file).and_then(|covered| {
             let snapshot = snapshot.covering(Coverage { positions, ..covered }, self.lacking(&survey));
@@ -229,11 +242,8 @@ impl Keeper {
             Ok(Full { file, bytes, made: Instant::now() })
         });
         let fault = written.as_ref().err().map(|error| format!("{error:#}"));
-        // The format level can rise between the start of the file of changes and the snapshot.
-        let records_stamps = self.folder.recorder.lock().as_ref().is_some_and(|it| it.is_stamped);
         self.folder.update(|health| {
             health.full_fault.clone_from(&fault);
-            health.has_stamps |= is_stamped && records_stamps && fault.is_none();
             if fault.is_none() {
                 health.written.clone_from(&self.facts);
             }
@@ -263,32 +273,28 @@ impl Keeper {
         self.files.remove_unfinished()?;
         let needs_full = folder.needs_full.swap(false, Ordering::AcqRel);
         let header = backup_file::header(&source, &folder.recipient);
-        let is_stamped = header.signing_key_id.is_some();
 
         let mut recorder = folder.recorder.lock();
-        let open = recorder.as_ref().filter(|it| it.is_stamped == is_stamped).map(|it| (it.file, it.bytes));
+        let open = recorder.as_ref().map(|it| it.file);
         // Failed full backups must not fill the folder with files of changes.
-        if let Some((file, _)) =
-            open.filter(|(_, bytes)| self.full.is_none() && !needs_full && (is_stamped || *bytes == 0))
+        if let Some(file) = open
+            && self.full.is_none()
+            && !needs_full
         {
             return Ok(self.state_at(file, before.clone()));
         }
-        if let Some(recorder) = recorder.as_mut().filter(|recorder| recorder.is_stamped) {
+        if let Some(recorder) = recorder.as_mut() {
             recorder.append_mark(header.origin.taken_at, folder.deadline)?;
         }
         drop(recorder);
 
-        // Without stamps a restore tells stores apart by their generations, so a store continues its own.
-        let last =
-            before.0.last().filter(|last| !is_stamped && last.standing == Standing::Written).map(|last| last.file);
-        let continued = if is_stamped { open.map(|(file, _)| file) } else { last };
-        let file = match continued {
+        let file = match open {
             Some(last) => FolderFile { number: last.number.saturating_add(1), kind: Kind::Changes, ..last },
             None => FolderFile { generation: self.next_generation(before)?, number: 1, kind: Kind::Changes },
         };
         let (generation, ledger) = (file.generation, folder.ledger());
         let (sealer, start) = self.signed_start(self.marked(header), before)?;
-        let (appender, end) = self.create_changes(file, &start, is_stamped)?;
+        let (appender, end) = self.create_changes(file, &start)?;
 
         let mut recorder = folder.recorder.lock();
         // Otherwise the survey may be wrong about that file, and its generation has ended.
@@ -305,7 +311,6 @@ impl Keeper {
             keyring,
             signer,
             file,
-            is_stamped,
             batches,
             sealer,
             appender,
@@ -321,8 +326,8 @@ impl Keeper {
         folder.update(|health| {
             match health.phase {
                 Phase::Current if health.generation == Some(generation) => {}
-                // A restore needs the first full backup of a folder, and without stamps that of each generation.
-                Phase::Opening if before.0.is_empty() || continued.is_none() && !is_stamped => {}
+                // A restore needs the first full backup of a folder.
+                Phase::Opening if before.0.is_empty() => {}
                 _ => health.enter(Phase::CatchingUp),
             }
             health.generation = Some(generation);
@@ -350,7 +355,7 @@ impl Keeper {
     }
 
     /// Creates a file of changes. The store gets its rows first, so that it knows the file after a crash.
-    fn create_changes(&self, file: FolderFile, start: &[u8], is_stamped: bool) -> anyhow::Result<(Appender, Receipt)> {
+    fn create_changes(&self, file: FolderFile, start: &[u8]) -> anyhow::Result<(Appender, Receipt)> {
         let ledger = self.folder.ledger();
         let id = file.generation.id;
         let batches = ledger.batches(id)?;
@@ -359,10 +364,7 @@ impl Keeper {
         let mut rows = vec![receipt_row(file, end)];
         if batches.is_none() {
             rows.push(Row { key: batches_key(id), value: Some(0_u64.to_be_bytes().to_vec()) });
-            // After a rollback, an earlier version continues a generation without stamps, and keeps no receipts.
-            if is_stamped {
-                rows.push(reported_row(id, 0));
-            }
+            rows.push(reported_row(id, 0));
         }
         ledger.write(rows.clone())?;
 
@@ -398,19 +400,15 @@ impl Keeper {
         Ok(0)
     }
 
-    /// Adds to a header what only the folder knows, as far as every member can read it.
-    fn marked(&self, mut header: BackupHeader) -> BackupHeader {
-        header.is_partial = self.facts.is_partial;
-
-        let level = self.source.control.state().format_level();
-        if level >= FormatLevel::EVIDENCE {
-            header.follows = self.follows;
+    /// Adds to a header what only the folder knows.
+    fn marked(&self, header: BackupHeader) -> BackupHeader {
+        BackupHeader {
+            is_partial: self.facts.is_partial,
+            follows: self.follows,
+            succeeds: self.succeeds,
+            known_batches: self.known_batches(),
+            ..header
         }
-        if level >= FormatLevel::STABLE {
-            header.succeeds = self.succeeds;
-            header.known_batches = self.known_batches();
-        }
-        header
     }
 
     /// Returns [`BackupHeader::known_batches`]. If there are too many, those that the store lacks come first, then the latest.

@@ -7,7 +7,7 @@ use crate::node::process::system::SystemEntropy;
 use crate::signatures::RegionSigner;
 use kms_backup::FolderFile;
 use kms_core::control::ControlChange;
-use kms_core::recovery::backup::{KeyBackup, Receipt, SharedBackup};
+use kms_core::recovery::backup::{KeyBackup, Receipt};
 use kms_core::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_crypto::{BackupSealer, KeyMaterial};
 use kms_proto::control_codec;
@@ -30,8 +30,6 @@ pub(super) struct Recorder {
     pub(super) keyring: Arc<Keyring>,
     pub(super) signer: Arc<RegionSigner>,
     pub(super) file: FolderFile,
-    /// Whether the file has stamps and tombstones, which earlier versions cannot read.
-    pub(super) is_stamped: bool,
     pub(super) batches: u64,
     pub(super) sealer: BackupSealer,
     pub(super) appender: Appender,
@@ -68,14 +66,12 @@ impl<'a> Batch<'a> {
         self.recorder.is_some()
     }
 
-    /// Makes the changes durable in the folder, before the store has them. `state` includes them, and
-    /// `corrections` has the positions of those that no caller has made. Returns the rows that the
-    /// store must get together with the changes.
+    /// Makes the changes durable in the folder, before the store has them. `state` includes them. Returns the rows that
+    /// the store must get together with the changes.
     pub(crate) fn record(
         &mut self,
         at: Timestamp,
         changes: &[RegionalChange],
-        corrections: &BTreeSet<usize>,
         state: &RegionalState,
         adds_material: bool,
     ) -> Vec<Row> {
@@ -83,7 +79,7 @@ impl<'a> Batch<'a> {
         let Some(recorder) = self.recorder.as_mut() else { return Vec::new() };
 
         let mut records = Records { recorder, at, bytes: Vec::new() };
-        let written = records.add_regional(changes, corrections, state).and_then(|()| {
+        let written = records.add_regional(changes, state).and_then(|()| {
             records.add_shared(self.folder, unwritten.shared.into_values())?;
             // A store that lacks any of these records is an older copy.
             self.is_counted = !records.bytes.is_empty();
@@ -138,26 +134,15 @@ struct Records<'a> {
 }
 
 impl Records<'_> {
-    fn add_regional(
-        &mut self,
-        changes: &[RegionalChange],
-        corrections: &BTreeSet<usize>,
-        state: &RegionalState,
-    ) -> anyhow::Result<()> {
-        let (mut new, mut touched, is_stamped) = (NewMaterial::new(), BTreeSet::new(), self.recorder.is_stamped);
-        for (position, change) in changes.iter().enumerate() {
+    fn add_regional(&mut self, changes: &[RegionalChange], state: &RegionalState) -> anyhow::Result<()> {
+        let (mut new, mut touched) = (NewMaterial::new(), BTreeSet::new());
+        for change in changes {
             match change {
                 RegionalChange::PutMaterial(key_id, material) => {
                     new.insert((*key_id, material.material_id), &material.wrapped);
                 }
-                RegionalChange::PutKey(record) if is_stamped => drop(touched.insert(record.key_id)),
-                RegionalChange::PutStamps(key_id, _) if is_stamped => drop(touched.insert(*key_id)),
-                RegionalChange::PutKey(record) => {
-                    let kind =
-                        if corrections.contains(&position) { FolderChange::CorrectedKey } else { FolderChange::Key };
-                    self.add(&kind(self.resource(record, state)), &self.materials(record, &new)?)?;
-                }
-                RegionalChange::PutRemoval(..) if !is_stamped => {}
+                RegionalChange::PutKey(record) => drop(touched.insert(record.key_id)),
+                RegionalChange::PutStamps(key_id, _) => drop(touched.insert(*key_id)),
                 RegionalChange::PutRemoval(..)
                 | RegionalChange::DeleteKey(_)
                 | RegionalChange::PutAlias(_)
@@ -169,7 +154,6 @@ impl Records<'_> {
                 RegionalChange::PutLastUse(..)
                 | RegionalChange::DeleteLastUse(_)
                 | RegionalChange::DeleteMaterial(..)
-                | RegionalChange::PutStamps(..)
                 | RegionalChange::DeleteStamps(_)
                 | RegionalChange::DeleteRemoval(_)
                 | RegionalChange::PutUnstampedUntil(_)
@@ -204,9 +188,6 @@ impl Records<'_> {
         changes: impl Iterator<Item = ControlChange>,
     ) -> anyhow::Result<()> {
         for change in changes {
-            if SharedBackup::level_of(&change) > folder.published.read(|_, control| control.format_level()) {
-                continue;
-            }
             let change = self.recorder.service.shared_row_for_backup(change, &folder.recipient)?;
             self.add(&FolderChange::Shared(control_codec::change_to_row(&change)), &[])?;
         }
@@ -217,7 +198,7 @@ impl Records<'_> {
         let published = self.recorder.service.published();
         let set =
             record.is_multi_region().then(|| published.read(|_, control| control.key_set(&record.key_id).cloned()));
-        let stamps = self.recorder.is_stamped.then(|| state.stamps(record).into_owned());
+        let stamps = Some(state.stamps(record).into_owned());
         KeyBackup::of_resource(record, stamps, set.flatten().as_deref())
     }
 

@@ -105,7 +105,7 @@ impl Survey {
 
     /// Returns the files to remove after `full` is complete. The survey must be from before its snapshot. One earlier
     /// full backup stays, with the changes after it.
-    pub(super) fn removable(&self, full: FolderFile, now: Timestamp, is_stamped: bool) -> Vec<FolderFile> {
+    pub(super) fn removable(&self, full: FolderFile, now: Timestamp) -> Vec<FolderFile> {
         let fulls = self.covered(full).filter(|it| it.file.kind == Kind::Full && it.standing == Standing::Written);
         let fulls: Vec<FolderFile> = fulls.map(|it| it.file).collect();
         let Some(kept) = fulls.last() else { return Vec::new() };
@@ -118,8 +118,6 @@ impl Survey {
             (Standing::Merged(at), _) => now.since(at) >= MERGED_KEPT_FOR,
             _ if others.is_empty() => it.file < *kept,
             (_, Kind::Restored) => false,
-            // Without stamps, only its changes and its first full backup show what a store has changed.
-            (_, kind) if !is_stamped && (kind == Kind::Changes || fulls.first() == Some(&it.file)) => false,
             _ => it.file < *kept,
         };
         self.covered(full).filter(is_removable).map(|it| it.file).collect()
@@ -203,38 +201,32 @@ mod tests {
         files.map(|file| Entry { file, bytes: 1, standing }).collect()
     }
 
-    fn removable(entries: &[Vec<Entry>], days: u32, is_stamped: bool) -> Vec<(u32, u64, Kind)> {
+    fn removable(entries: &[Vec<Entry>], days: u32) -> Vec<(u32, u64, Kind)> {
         let (full, now) = (file(9, 1, Kind::Full), Timestamp::default().plus(DAY * days));
-        let files = Survey(entries.concat()).removable(full, now, is_stamped);
+        let files = Survey(entries.concat()).removable(full, now);
         files.iter().map(|file| (file.generation.number, file.number, file.kind)).collect()
     }
 
     #[test]
     fn one_earlier_full_backup_stays_with_its_changes() {
-        assert_eq!(removable(&[pairs(1, 1..=1, Standing::Written)], 0, true), []);
+        assert_eq!(removable(&[pairs(1, 1..=1, Standing::Written)], 0), []);
         let two = [pairs(1, 1..=1, Standing::Written), pairs(2, 1..=1, Standing::Written)];
-        assert_eq!(removable(&two, 0, true), [(1, 1, Kind::Full), (1, 1, Kind::Changes)]);
+        assert_eq!(removable(&two, 0), [(1, 1, Kind::Full), (1, 1, Kind::Changes)]);
     }
 
     #[test]
     fn a_file_stays_until_the_store_has_had_its_contents_for_a_week() {
         let beside = |standing| [pairs(1, 1..=1, standing), pairs(2, 1..=1, Standing::Written)];
-        assert_eq!(removable(&beside(Standing::Lacking), 1_000, true), []);
+        assert_eq!(removable(&beside(Standing::Lacking), 1_000), []);
         let merged = beside(Standing::Merged(Timestamp::default()));
-        assert_eq!(removable(&merged, 6, true), []);
-        assert_eq!(removable(&merged, 7, true), [(1, 1, Kind::Full), (1, 1, Kind::Changes)]);
+        assert_eq!(removable(&merged, 6), []);
+        assert_eq!(removable(&merged, 7), [(1, 1, Kind::Full), (1, 1, Kind::Changes)]);
     }
 
     #[test]
     fn a_merged_full_backup_stays_while_the_store_lacks_the_changes_after_it() {
         let mut earlier = pairs(1, 1..=1, Standing::Merged(Timestamp::default()));
         earlier[1].standing = Standing::Lacking;
-        assert_eq!(removable(&[earlier, pairs(2, 1..=1, Standing::Written)], 1_000, true), []);
-    }
-
-    #[test]
-    fn a_store_without_stamps_keeps_its_changes_beside_those_of_another() {
-        let entries = [pairs(1, 1..=1, Standing::Lacking), pairs(2, 1..=3, Standing::Written)];
-        assert_eq!(removable(&entries, 0, false), [(2, 2, Kind::Full)]);
+        assert_eq!(removable(&[earlier, pairs(2, 1..=1, Standing::Written)], 1_000), []);
     }
 }
