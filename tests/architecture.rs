@@ -420,3 +420,24 @@ fn only_the_legacy_module_decides_by_the_age_of_a_source() {
     let deciding: Vec<PathBuf> = deciding.map(|(path, _)| path).filter(|path| is_in_core(path)).collect();
     assert!(!deciding.is_empty() && deciding.iter().all(|path| is_legacy(path)), "{deciding:?}");
 }
+
+#[test]
+fn only_legacy_modules_name_a_format_level_below_the_floor() {
+    let rules = std::fs::read_to_string(root().join("crates/kms-core/src/control/legacy_rules.rs")).unwrap();
+    let constants = rules.lines().filter_map(|line| line.trim().strip_prefix("pub const ")?.split_once(": Self"));
+    let mut old: Vec<String> = constants.map(|(name, _)| format!("FormatLevel::{name}")).collect();
+    assert_eq!(old.len(), 11, "{old:?}");
+    old.extend((0..=9).map(|digit| format!("FormatLevel({digit}")));
+
+    for (path, text) in sources() {
+        let path = path.strip_prefix(root()).unwrap().to_str().unwrap().to_owned();
+        if !path.starts_with("crates/") || !path.contains("/src/") || path.contains("legacy") || path.contains("tests")
+        {
+            continue;
+        }
+        let shipped = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        assert_eq!(old.iter().find(|name| shipped.contains(*name)), None, "{path}");
+        let applies_entries = path.starts_with("crates/kms-core/src/control");
+        assert!(applies_entries || !shipped.contains(".follows(Rule::"), "{path} decides by the rules of old entries");
+    }
+}
