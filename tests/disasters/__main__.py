@@ -61,7 +61,7 @@ def passes(given: argparse.Namespace, keys: Path, seed: int) -> bool:
             with run.traffic.running():
                 run.traffic.await_changes(run.traffic.directory, 1)
                 if is_released:
-                    released.lose_disk_during_upgrade(run)
+                    released.lose_disk_after_migration(run)
                 if given.rounds is None:
                     draw_disasters(run, given.disasters, given.only)
                 else:

@@ -1,4 +1,4 @@
-"""A run that begins on the data of version 0.2, with `meridian upgrade finish` at a random point of a lost disk."""
+"""A run that begins on the data of version 0.2, migrates it, and loses a disk."""
 
 import base64
 import json
@@ -9,7 +9,7 @@ from pathlib import Path
 from harness.checks import fail
 
 from .reading import ask
-from .run import Run
+from .run import Run, Snapshot
 from .runbooks import restore, restore_arguments
 from .site import REGIONS, Site, copy
 from .steps import delete_disk, put_back
@@ -27,7 +27,8 @@ def unpack(place: Path) -> Path:
 
 
 def found(site: Site) -> None:
-    """Starts the nodes with the unpacked root keys, disks and folders."""
+    """Migrates the unpacked root keys, disks and folders."""
+    site.node_options = ["--migrate"]
     for region in REGIONS:
         shutil.copy(site.keys.parent / region / "root.key", site.directory / region)
         copy(site.keys.parent / region / "data", site.data(region))
@@ -35,31 +36,20 @@ def found(site: Site) -> None:
     site.launch(*REGIONS)
     site.until("the copies are recognised", lambda: all(it.get("doubt") for it in site.status().values()))
     site.insist("region", "accept-restored", "--yes")
+    site.insist("upgrade", "finish", "--yes")
     site.await_kept_keys()
 
 
-def finish(run: Run, may_refuse: bool = False) -> None:
-    run.say("upgrade finish")
-    if may_refuse:
-        run.site.command("upgrade", "finish", "--yes")
-    else:
-        run.site.insist("upgrade", "finish", "--yes")
-    run.site.await_health()
-
-
-def lose_disk_during_upgrade(run: Run) -> None:
-    """Files without stamps cannot be merged with later requests, so the Region's client waits for the restore."""
+def lose_disk_after_migration(run: Run) -> None:
+    """The Region starts with an empty disk, or with the one that version 0.2 has left."""
     site, region = run.site, run.random.choice(REGIONS)
-    point = run.random.choice(["before", "between", "between", "after"])
-    run.say(f"== lost_disk_during_upgrade in {region}")
-    snapshot = run.take_snapshot(region, is_image=True)
+    run.say(f"== lost_disk_after_migration in {region}")
+    snapshot = Snapshot(site.keys.parent / region / "data", site.keys / region, is_image=False, at=0)
     run.work(region)
     with run.traffic.keys[region].busy:
         run.traffic.keys[region].create(imported=1, multi_region=1)
     run.back_up(region)
     file = run.sources[region][-1]
-    if point == "before":
-        finish(run)
     run.work(region)
     kill_once_known(run, region)
     with run.traffic.keys[region].busy:
@@ -73,18 +63,14 @@ def lose_disk_during_upgrade(run: Run) -> None:
                 put_back(run, region, snapshot)
             site.launch(region)
             site.await_health()
-        if point == "between":
-            finish(run, may_refuse=True)
         judge_status(run)
         if run.chance(0.7):
             run.say(f"{region}: restore {file.name}")
             site.insist(*restore_arguments(run, region, file), advice="was lost or deleted")
             judge_status(run)
         restore(run, region, site.folder(region))
-    finish(run)
     run.check(*REGIONS)
     await_verdict(run)
-    run.snapshots[region].clear()
 
 
 def check_ciphertexts(site: Site) -> None:

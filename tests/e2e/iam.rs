@@ -44,12 +44,6 @@ async fn neither_an_upgrade_nor_a_restore_switches_the_api_on() {
     let [access_key, secret_key] =
         ["access_key_id", "secret_access_key"].map(|it| key[it].as_str().unwrap().to_owned());
     let signer = Signer { access_key, secret_key, region: US.to_owned(), service: "iam".to_owned() };
-    let early = cluster.cli_async(&["identity", "iam-api", "enable", "--yes"]).await;
-    assert!(early.code == 1 && early.stderr.contains("meridian upgrade finish"), "{early:?}");
-    eventually("the upgrade is finished", || async {
-        (cluster.cli_async(&["upgrade", "finish", "--yes"]).await.code == 0).then_some(())
-    })
-    .await;
     assert!(call(&cluster, &signer, "ListUsers").await.contains("switched off"));
     let listed = identity(&cluster, &["iam-api", "status"]).await["allowed_principals"].to_string();
     assert!(listed.contains("user/wildcard"), "{listed}");

@@ -57,6 +57,7 @@ mod lost_majority;
 mod majority;
 mod members;
 mod metrics;
+mod migration;
 mod names;
 mod node_log;
 mod older_copy;

@@ -161,7 +161,6 @@ async fn what_the_first_release_stored_means_the_users_that_it_had() {
         code(async || kms.describe_key().key_id(fact("key")).send().await).await
     };
     assert_eq!(describe(fact("alice_access_key_id"), fact("alice_secret_access_key")).await, None);
-    drop(cluster.cli_async(&["upgrade", "finish", "--yes"]).await.done());
     identity(&cluster, &["user", "delete", "alice", "--yes"]).await;
     let (_, [id, secret]) = create_user(&cluster, "alice").await;
     assert_eq!(describe(&id, &secret).await.as_deref(), Some("AccessDeniedException"));

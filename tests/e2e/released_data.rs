@@ -1,4 +1,4 @@
-//! Everything that versions 0.3 to 0.6 have stored stays usable: as it is, after the upgrade, and from their backups.
+//! Everything that versions 0.3 to 0.6 have stored stays usable: after the migration or the upgrade, and from their backups.
 
 use crate::earlier_data::vectors;
 use crate::lost_disk::lose_disk;
@@ -6,6 +6,7 @@ use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::KeyState;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use kms_core::control::FormatLevel;
 use meridian_tests::http1::RawRequest;
 use meridian_tests::sigv4::Signer;
 use meridian_tests::{Cluster, ClusterOptions, EU, US, blob, cli, eventually, keys, refused};
@@ -159,20 +160,17 @@ impl Released {
     }
 }
 
-async fn stays_usable(name: &str, level: u32) {
+/// `level` is the one in force once `meridian dev` has started.
+async fn stays_usable(name: &str, level: FormatLevel) {
     let mut released = Released::start(name);
     released.until_healthy().await;
-    assert_eq!(released.cluster.status()["regions"][0]["format_level"], level);
+    assert_eq!(released.cluster.status()["regions"][0]["format_level"], level.0);
     released.check_everything().await;
     released.check_audit_logs().await;
     released.does(&["drill", "verify", &released.path("kept/drill")]).await;
 
     let key = text(&released.facts["mac"]["key"]).to_owned();
     let disable = ["keys", "disable", &key, "--everywhere", "--yes"];
-    if level < 10 {
-        let too_early = released.cluster.cli_async(&disable).await;
-        assert_eq!((too_early.code, too_early.stderr.contains("upgrade finish")), (1, true), "{}", too_early.stderr);
-    }
 
     released.does(&["upgrade", "finish", "--yes"]).await;
     assert!(released.cluster.stop().success());
@@ -214,7 +212,7 @@ async fn backups_restore(name: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_version_0_3_stays_usable_through_the_upgrade() {
-    stays_usable("v5", 8).await;
+    stays_usable("v5", FormatLevel::LATEST).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -224,7 +222,7 @@ async fn the_folder_and_the_backup_file_of_version_0_3_each_restore_a_region() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_version_0_4_stays_usable_through_the_upgrade() {
-    stays_usable("v6", 9).await;
+    stays_usable("v6", FormatLevel::LATEST).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -234,7 +232,7 @@ async fn the_folder_and_the_backup_file_of_version_0_4_each_restore_a_region() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_version_0_5_stays_usable_through_the_upgrade() {
-    stays_usable("v7", 10).await;
+    stays_usable("v7", FormatLevel::LATEST).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -244,7 +242,7 @@ async fn the_folder_and_the_backup_file_of_version_0_5_each_restore_a_region() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_version_0_6_stays_usable_through_the_upgrade() {
-    stays_usable("v8", 11).await;
+    stays_usable("v8", FormatLevel::FLOOR).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -30,6 +30,7 @@ class Installed:
         self.authority = self.directory / "ca" / "ca.pem"
         self.file = str(self.directory / "cluster.toml")
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
+        self.node_options: list[str] = []
         command = [binary, "init", "--out", str(self.directory), "--cluster-id", cluster_id, "--account", ACCOUNT]
         command += [word for region, host in hosts.items() for word in ("--region", f"{region}={host}")]
         # A script that needs backups brings its key pair. Versions before 1.0 set up none without one.
@@ -88,6 +89,7 @@ class Installed:
         for region in regions:
             with open(self.directory / region / "node.log", "a") as log:
                 command = [self.binary, "node", "--config", str(self.directory / region / "node.toml")]
+                command += self.node_options
                 self.nodes[region] = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent)
 
     def start(self, *regions: str) -> None:

@@ -8,7 +8,6 @@ use crate::http1::{self, RawRequest};
 use crate::random::say;
 use crate::sigv4::Signer;
 use crate::{binary, eventually, eventually_within, panics, ports};
-use kms_core::control::FormatLevel;
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;
@@ -191,6 +190,11 @@ impl Installed {
         .await;
     }
 
+    /// Waits until a Region's node that was started without waiting is ready.
+    pub async fn until_region_is_ready(&self, region: &str) {
+        self.until_ready(self.index(region)).await;
+    }
+
     /// Returns the directory that `meridian init` created.
     #[must_use]
     pub fn directory(&self) -> PathBuf {
@@ -368,7 +372,7 @@ impl Installed {
     }
 
     /// Waits for what `/readyz` does not promise: all Regions see each other and are healthy, and their full backups are
-    /// written. Nodes before 0.5 are also ready before the control log keeps their keys.
+    /// written.
     pub async fn until_settled(&self) {
         eventually("the cluster has settled", || async {
             let status = self.cli(&["status", "--output", "json"]).await;
@@ -379,16 +383,6 @@ impl Installed {
             for region in status.json()["regions"].as_array()? {
                 if region["backup_folder"]["state"].as_str().is_some_and(|state| state != "current") {
                     return None;
-                }
-                let reaches = |member: &str, level: FormatLevel| region[member].as_u64() >= Some(level.0.into());
-                if reaches("format_level", FormatLevel::SIGNING_KEYS)
-                    && !reaches("readable_format_level", FormatLevel::APPLICATIONS)
-                {
-                    let keys =
-                        self.cli(&["region", "sealing-key", region["region"].as_str()?, "--output", "json"]).await;
-                    if keys.code != 0 || keys.json()["kept"] != true {
-                        return None;
-                    }
                 }
             }
             Some(())
@@ -473,6 +467,12 @@ impl Installed {
         self.nodes[index].arguments = arguments.iter().map(ToString::to_string).collect();
     }
 
+    /// Chooses the version of `meridian` for all later starts of a Region's node.
+    pub fn set_program(&mut self, region: &str, program: &Path) {
+        let index = self.index(region);
+        program.clone_into(&mut self.nodes[index].program);
+    }
+
     /// Starts a node that may end at once.
     pub fn start_without_waiting(&mut self, region: &str) {
         let index = self.index(region);
@@ -517,8 +517,7 @@ impl Installed {
 
     /// Starts a stopped or killed node again with another version of `meridian`, and waits until it is ready.
     pub async fn start_again_with(&mut self, region: &str, program: &Path) {
-        let index = self.index(region);
-        program.clone_into(&mut self.nodes[index].program);
+        self.set_program(region, program);
         self.start_again(region).await;
     }
 

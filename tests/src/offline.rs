@@ -41,6 +41,21 @@ pub struct RawSecret {
     pub bytes: Vec<u8>,
 }
 
+/// Reads every row from a copy of a stopped Region's data directory.
+#[must_use]
+pub fn all_rows(data_dir: &Path) -> Vec<(Keyspace, Vec<u8>, Vec<u8>)> {
+    let copy = tempfile::tempdir().expect("a directory");
+    copy_tree(data_dir, copy.path());
+    let store = SledStore::open(&store_of(copy.path()), StoreOptions::default()).expect("the store opens");
+
+    let mut rows = Vec::new();
+    for keyspace in Keyspace::ALL {
+        let found = scan_prefix(&store, keyspace, b"").map(|row| row.expect("the store is readable"));
+        rows.extend(found.map(|(key, value)| (keyspace, key, value)));
+    }
+    rows
+}
+
 impl Offline {
     /// Reads a copy of the directory of a Region in a stopped development cluster.
     #[must_use]
@@ -48,14 +63,7 @@ impl Offline {
         let region = RegionName::parse(region).expect("a Region");
         let files = crate::search::files(directory).into_iter().map(|path| std::fs::read(path).expect("readable"));
         let files = files.collect();
-        let copy = tempfile::tempdir().expect("a directory");
-        copy_tree(&directory.join("data"), copy.path());
-        let store = SledStore::open(&store_of(copy.path()), StoreOptions::default()).expect("the store opens");
-        let mut rows = Vec::new();
-        for keyspace in Keyspace::ALL {
-            let found = scan_prefix(&store, keyspace, b"").map(|row| row.expect("the store is readable"));
-            rows.extend(found.map(|(key, value)| (keyspace, key, value)));
-        }
+        let rows = all_rows(&directory.join("data"));
         let text = std::fs::read_to_string(directory.join("root.key")).expect("the root key is readable");
         let root: [u8; 32] = hex::decode(text.trim()).expect("hexadecimal").try_into().expect("32 bytes");
         let root_key = RootKey::from_bytes(&root).expect("a root key");

@@ -1,33 +1,19 @@
-//! Binaries of released versions, built once from the repository's history.
+//! The binary of the previous release, built once from the repository's history.
 
 use crate::binary;
 use crate::random::say;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Released commits whose data directories this version takes over, and which take over its own until an upgrade is
-/// finished.
-const COMMITS: [&str; 8] = ["716dded", "7c222fe", "a7a353e", "8122e6b", "baf05f6", "542bff2", "9abc14c", "9a4732b"];
+/// The previous release, 0.6. This version runs beside it, and can return to it until an upgrade is finished.
+const PREVIOUS: &str = "9a4732b";
 
-/// A released version.
-#[derive(Debug)]
-pub struct Released {
-    /// Its commit, or the path that was given for it.
-    pub name: String,
-    /// Its binary, or why there is none.
-    pub binary: Result<PathBuf, String>,
-}
-
-/// Returns the released versions, oldest first. `MERIDIAN_RELEASED_BINARY` selects other binaries, with `:` between them.
-#[must_use]
-pub fn versions() -> Vec<Released> {
-    match std::env::var_os("MERIDIAN_RELEASED_BINARY") {
-        Some(paths) => {
-            let given = |path: PathBuf| Released { name: path.display().to_string(), binary: Ok(path) };
-            std::env::split_paths(&paths).map(given).collect()
-        }
-        None => COMMITS.map(|commit| Released { name: commit.to_owned(), binary: built(commit) }).into(),
-    }
+/// Returns the binary of the previous release. `MERIDIAN_RELEASED_BINARY` selects another one.
+///
+/// # Errors
+/// Says why there is none.
+pub fn previous() -> Result<PathBuf, String> {
+    std::env::var_os("MERIDIAN_RELEASED_BINARY").map_or_else(|| built(PREVIOUS), |path| Ok(path.into()))
 }
 
 /// Returns the binary of a commit, which an earlier run may have built.

@@ -1,4 +1,4 @@
-//! Clusters that released versions have left behind after `kill -9`, or with a lagging Region.
+//! Clusters that released versions have left behind: stopped in good order, killed, or with a lagging Region.
 //! `vectors/clusters/README.md` describes them.
 
 mod facts;
@@ -6,8 +6,9 @@ mod facts;
 pub use facts::{Decryption, Facts, Key, User};
 
 use crate::installed::Installed;
-use crate::{REGIONS, cli};
+use crate::{REGIONS, cli, eventually};
 use facts::Difference;
+use kms_core::control::FormatLevel;
 use kms_proto::peer::v1::StoreMarker;
 use kms_store::{Keyspace, SledStore, Store as _, StoreOptions};
 use prost::Message as _;
@@ -62,6 +63,31 @@ impl Saved {
         // The saved certificates of nodes and operators expire after five years.
         drop(cli::run(&["certificates", "renew", cluster.directory().to_str().expect("a plain path")]).done());
         Self { cluster, facts }
+    }
+
+    /// Returns whether the cluster was saved below the floor.
+    #[must_use]
+    pub fn needs_migration(&self) -> bool {
+        FormatLevel(self.facts.level) < FormatLevel::FLOOR
+    }
+
+    /// Waits until the Regions have heard from each other, so that nothing prevents `upgrade finish`.
+    pub async fn until_it_can_finish(&self) {
+        eventually("the upgrade can be finished", || async {
+            let plan = self.cluster.cli(&["upgrade", "status", "--output", "json"]).await.done().json();
+            (plan["can_finish"] == true || plan["finished"] == true).then_some(())
+        })
+        .await;
+    }
+
+    /// Runs `upgrade finish`.
+    ///
+    /// # Panics
+    /// Panics unless the latest level is in force afterwards.
+    pub async fn finish(&self) {
+        self.until_it_can_finish().await;
+        let finished = self.cluster.cli(&["upgrade", "finish", "--yes", "--output", "json"]).await.done().json();
+        assert_eq!(finished["level"], FormatLevel::LATEST.0, "{finished}");
     }
 
     /// Waits until all facts hold in all Regions.

@@ -1,15 +1,12 @@
-//! Versions before 0.6 keep no record of the replicas that left with their Region. The upgrade adds it without a restart.
+//! The replicas that left with their Region before an upgrade do not return from older backups.
 
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
-use meridian_tests::{EU, REGIONS, US, binary, eventually, keys, refused};
+use meridian_tests::{EU, REGIONS, US, binary, keys, refused};
 use std::path::Path;
 
-/// The first format level at which a Region records that at once.
-const RECORDED_FROM: u64 = 11;
-
 /// Removes and adds a Region with a released version, upgrades the cluster, and restores its backups to a new one.
-pub(crate) async fn is_recorded_when_the_upgrade_is_finished(released: &Path, level: u64) {
+pub(crate) async fn is_recorded(released: &Path) {
     let backups = BackupFolder::create();
     let mut lost = Installed::make_with(released, &REGIONS, &[]);
     lost.serve_http();
@@ -33,12 +30,6 @@ pub(crate) async fn is_recorded_when_the_upgrade_is_finished(released: &Path, le
     }
     lost.until_settled().await;
     drop(lost.cli(&["upgrade", "finish", "--yes"]).await.done());
-    if level < RECORDED_FROM {
-        eventually("the Region has recorded the departure", || async {
-            lost.log(EU).contains("has taken tombstones from the control log").then_some(())
-        })
-        .await;
-    }
     let (of_us, of_eu) = (backups.back_up(&lost, US, "us").await, backups.back_up(&lost, EU, "eu").await);
     drop(lost);
 

@@ -4,11 +4,8 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, binary};
 use std::path::Path;
 
-/// The first format level whose version records the certificates of nodes.
-const RECORDED_FROM: u64 = 11;
-
 /// Replaces a node of a released version while only one Region runs the version under test.
-pub(crate) async fn loses_its_certificate(released: &Path, level: u64) {
+pub(crate) async fn loses_its_certificate(released: &Path) {
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.start_all().await;
     cluster.until_settled().await;
@@ -29,5 +26,5 @@ pub(crate) async fn loses_its_certificate(released: &Path, level: u64) {
     let finish = ["upgrade", "finish", "--yes", "--without", EU];
     let finished = cluster.cli_with(binary::meridian(), &finish).await.done();
     let warns = finished.stderr.contains(&format!("the certificate of a former node of {EU}"));
-    assert_eq!(warns, level < RECORDED_FROM, "{finished:?}");
+    assert!(!warns, "{finished:?}");
 }

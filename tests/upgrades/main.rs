@@ -1,5 +1,6 @@
-//! Upgrades from released versions under load: every Region is replaced by the version under test, then by the released
-//! one, then again by the version under test, and the upgrade is finished. Then the cluster uses what is new.
+//! Upgrades from the previous release under load: every Region is replaced by the version under test, then by the released
+//! one, then again by the version under test, and the upgrade is finished. Then the cluster uses what is new. The saved clusters of
+//! all releases are migrated.
 //!
 //! This suite has no libtest harness, which would count a suite that cannot run as passed.
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
@@ -8,6 +9,7 @@ mod departure;
 mod former_node;
 mod later_use;
 mod load;
+mod migration;
 mod new_findings;
 mod outdated;
 #[path = "../chaos/register.rs"]
@@ -20,7 +22,7 @@ mod traces;
 use load::Load;
 use meridian_tests::installed::Installed;
 use meridian_tests::random::say;
-use meridian_tests::{EU, Kms, REGIONS, US, binary, cli, keys, released, skip};
+use meridian_tests::{EU, Kms, REGIONS, US, binary, cli, keys, released};
 use restored::Restored;
 use serde_json::Value;
 use std::path::Path;
@@ -30,49 +32,41 @@ use traces::Traces;
 
 /// Time under load between two steps.
 const BETWEEN: Duration = Duration::from_secs(2);
-/// The oldest format level with which changes of the members are tried.
-const MEMBERS_TRIED_FROM: u64 = 9;
 
 fn main() -> ExitCode {
-    let mut tested = 0;
-    for version in released::versions() {
-        match &version.binary {
-            Ok(binary) => {
-                say(&format!("upgrades: from and back to {}", version.name));
-                let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-                let runtime = runtime.expect("a runtime");
-                let level = runtime.block_on(upgrade_from(binary));
-                if level >= restored::FOLDERS_FROM {
-                    runtime.block_on(successor::gets_no_access(binary, level));
-                    say("upgrades: a deleted replica in the released data gives no access to its successor");
-                    runtime.block_on(outdated::undoes_no_request(binary, level));
-                    say("upgrades: a stale folder and an older copy undo no request that the cluster knows of");
-                }
-                if level >= MEMBERS_TRIED_FROM {
-                    runtime.block_on(former_node::loses_its_certificate(binary, level));
-                    say("upgrades: a node that is replaced during the upgrade loses its certificate");
-                    runtime.block_on(departure::is_recorded_when_the_upgrade_is_finished(binary, level));
-                    say("upgrades: a replica that left with its Region does not return in a new cluster");
-                }
-                if level < new_findings::FINDING_FROM {
-                    runtime.block_on(new_findings::begin_when_the_upgrade_is_finished(binary));
-                    say("upgrades: new findings begin with `upgrade finish`, which names them first");
-                }
-                say(&format!("upgrades: {} passed", version.name));
-                tested += 1;
-            }
-            Err(reason) => skip(&format!("upgrades from {}: {reason}", version.name)),
+    let previous = match released::previous() {
+        Ok(binary) => binary,
+        Err(reason) => {
+            say(&format!("upgrades: FAILED, the previous release cannot be built: {reason}"));
+            return ExitCode::FAILURE;
         }
-    }
-    if tested == 0 {
-        say("upgrades: FAILED, no released version was tested");
-        return ExitCode::FAILURE;
-    }
+    };
+
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        all_from(&previous).await;
+        migration::of_all_saved_clusters().await;
+    });
     ExitCode::SUCCESS
 }
 
-/// Returns the format level of the released version.
-async fn upgrade_from(released: &Path) -> u64 {
+async fn all_from(previous: &Path) {
+    upgrade_from(previous).await;
+    successor::gets_no_access(previous).await;
+    say("upgrades: a deleted replica in the released data gives no access to its successor");
+    outdated::undoes_no_request(previous).await;
+    say("upgrades: a stale folder and an older copy undo no request that the cluster knows of");
+    former_node::loses_its_certificate(previous).await;
+    say("upgrades: a node that is replaced during the upgrade loses its certificate");
+    departure::is_recorded(previous).await;
+    say("upgrades: a replica that left with its Region does not return in a new cluster");
+    new_findings::begin_when_the_upgrade_is_finished(previous).await;
+    say("upgrades: new findings begin with `upgrade finish`, which names them first");
+    migration::unfinished_upgrade_is_finished_with(previous).await;
+    say("upgrades: a cluster whose upgrade to the previous release is unfinished is told to finish that");
+}
+
+async fn upgrade_from(released: &Path) {
     let present = binary::meridian();
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.serve_http();
@@ -81,7 +75,6 @@ async fn upgrade_from(released: &Path) -> u64 {
     let key_id = shared_key(&clients).await;
     let mut load = Load::start(&clients, &key_id).await;
     let mut traces = vec![Traces::leave(&clients, "released").await];
-    let mut has_new_format = true;
     let mut restored = None;
 
     for (round, program) in [("forward", present), ("back", released), ("forward again", present)] {
@@ -94,10 +87,7 @@ async fn upgrade_from(released: &Path) -> u64 {
             load.replaces(region, false);
             tokio::time::sleep(BETWEEN).await;
             if (round, region) == ("forward", US) {
-                has_new_format = !all_read_the_same_format(&cluster).await;
-                if has_new_format {
-                    finishing_is_refused(&cluster).await;
-                }
+                finishing_is_refused(&cluster).await;
             }
         }
         keys::rotate(&clients[0].1, &key_id).await;
@@ -107,7 +97,7 @@ async fn upgrade_from(released: &Path) -> u64 {
         }
         traces.push(Traces::leave(&clients, round).await);
         if round == "forward" {
-            restored = Restored::from_a_lost_cluster(&cluster, released).await;
+            restored = Some(Restored::from_a_lost_cluster(&cluster, released).await);
         }
         if let Some(restored) = &restored {
             restored.check(&cluster).await;
@@ -119,12 +109,9 @@ async fn upgrade_from(released: &Path) -> u64 {
         say(&format!("upgrades: {round}: {} acknowledged requests, none lost", load.acknowledged()));
     }
 
-    let level = restored::level(&cluster).await;
-    if has_new_format {
-        finish(&cluster).await;
-        an_earlier_version_stops(&mut cluster, &mut load, released, present).await;
-        say("upgrades: the new format is in force, and the released version stops at it");
-    }
+    finish(&cluster).await;
+    an_earlier_version_stops(&mut cluster, &mut load, released, present).await;
+    say("upgrades: the new format is in force, and the released version stops at it");
     later_use::all(&cluster, &key_id).await;
     load.replaces(EU, true);
     cluster.kill(EU);
@@ -140,7 +127,6 @@ async fn upgrade_from(released: &Path) -> u64 {
         restored.check(&cluster).await;
         say("upgrades: a key that was restored before the rollback has kept all versions");
     }
-    level
 }
 
 /// Creates a key in all Regions.
@@ -151,14 +137,6 @@ async fn shared_key(clients: &[(&'static str, Kms)]) -> String {
         keys::replicate(primary, replica, &key_id).await;
     }
     key_id
-}
-
-/// Returns whether every Region reports the same latest format level. An upgrade then has nothing to finish.
-async fn all_read_the_same_format(cluster: &Installed) -> bool {
-    let status = cluster.cli(&["upgrade", "status", "--output", "json"]).await.json();
-    let levels: Vec<_> =
-        status["regions"].as_array().unwrap().iter().map(|region| region["readable_level"].as_u64()).collect();
-    levels.len() == REGIONS.len() && levels.iter().all(|level| level.is_some() && *level == levels[0])
 }
 
 /// While Regions run the released version, their format stays in force.
@@ -195,8 +173,7 @@ async fn an_earlier_version_stops(cluster: &mut Installed, load: &mut Load, rele
     let released = released.to_owned();
     let started = tokio::task::spawn_blocking(move || cli::run_with(&released, &["node", "--config", &config]));
     let stopped = started.await.unwrap();
-    // The first release ends with 1 for every fault of its data.
-    assert!([1, 64].contains(&stopped.code), "{stopped:?}");
+    assert_eq!(stopped.code, 64, "{stopped:?}");
     cluster.start_again_with(EU, present).await;
     load.replaces(EU, false);
 }

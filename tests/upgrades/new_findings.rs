@@ -4,9 +4,6 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{REGIONS, US, binary, eventually};
 use std::path::Path;
 
-/// The first format level at which a Region without a backup is a finding.
-pub(crate) const FINDING_FROM: u64 = 12;
-
 /// Upgrades a cluster from the plain `init` of a released version, and rolls one Region back on the way.
 pub(crate) async fn begin_when_the_upgrade_is_finished(released: &Path) {
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);

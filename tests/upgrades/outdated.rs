@@ -7,18 +7,15 @@ use meridian_tests::{AP, EU, REGIONS, US, binary, cli, eventually, keys};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The first format level at which the cluster notices every stale folder.
-const POSITIONS_FROM: u64 = 9;
-
-/// Tries both with a released version of this format level.
-pub(crate) async fn undoes_no_request(released: &Path, level: u64) {
-    stale_folder(Scene::new(released).await, level).await;
+/// Tries both with the previous release.
+pub(crate) async fn undoes_no_request(released: &Path) {
+    stale_folder(Scene::new(released).await).await;
     copy_started_before_the_upgrade(Scene::new(released).await, released).await;
     copy_started_after_the_upgrade(Scene::new(released).await, released).await;
     copy_started_and_discarded(Scene::new(released).await, released).await;
 }
 
-async fn stale_folder(mut scene: Scene, level: u64) {
+async fn stale_folder(mut scene: Scene) {
     scene.upgrade().await;
     scene.disable_keys().await;
     // A clean stop reports how far the Region's changes go.
@@ -26,21 +23,12 @@ async fn stale_folder(mut scene: Scene, level: u64) {
     std::fs::remove_dir_all(scene.cluster.data_dir(US)).unwrap();
     put_back(&scene.folder.path);
     scene.cluster.start_again(US).await;
-    if level >= POSITIONS_FROM {
-        let restored = scene.restore(&[]).await;
-        assert!(restored.code == 1 && restored.stderr.contains("still incomplete"), "{restored:?}");
-        let status = scene.cluster.cli(&["status"]).await;
-        assert!(status.code == 69 && status.stdout.contains("lacks changes"), "{status:?}");
-        drop(scene.cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
-    }
-    if level < crate::successor::STAMPS_FROM {
-        let question = scene.restore(&[]).await;
-        assert!(question.code == 1 && question.stderr.contains("--prefer region"), "{question:?}");
-        assert_eq!(scene.cluster.cli(&["status"]).await.code, 69);
-        drop(scene.restore(&["--prefer", "region"]).await.done());
-        let records = scene.cluster.cli(&["audit", "search", "--operation", "RestoreKeys", "--output", "json"]).await;
-        assert!(records.stdout.contains("prefersBackup"), "{records:?}");
-    }
+
+    let restored = scene.restore(&[]).await;
+    assert!(restored.code == 1 && restored.stderr.contains("still incomplete"), "{restored:?}");
+    let status = scene.cluster.cli(&["status"]).await;
+    assert!(status.code == 69 && status.stdout.contains("lacks changes"), "{status:?}");
+    drop(scene.cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
     // The control log does not have the state of the single-Region key.
     scene.restore_leaves_disabled(&scene.keys[..1]).await;
 }

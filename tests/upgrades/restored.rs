@@ -5,19 +5,9 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
 use std::path::Path;
 
-/// The first format level whose version writes backup folders.
-pub(crate) const FOLDERS_FROM: u64 = 7;
-/// The first format level whose backups name all Regions of their cluster.
-const REGIONS_FROM: u64 = 10;
 /// In the order of their restores. The primary Region is last, so that its restore moves the key.
 const HOLDERS: [&str; 2] = [EU, US];
 const TEXT: &[u8] = b"of a lost cluster";
-
-/// Returns the format level that is in force.
-pub(crate) async fn level(cluster: &Installed) -> u64 {
-    let status = cluster.cli(&["upgrade", "status", "--output", "json"]).await.done().json();
-    status["regions"][0]["level"].as_u64().unwrap()
-}
 
 /// A multi-Region key that has returned from the folders of a lost cluster.
 pub(crate) struct Restored {
@@ -27,11 +17,8 @@ pub(crate) struct Restored {
 }
 
 impl Restored {
-    /// Loses another cluster of the released version, and restores its key. `None` if that version has no folders.
-    pub(crate) async fn from_a_lost_cluster(cluster: &Installed, released: &Path) -> Option<Self> {
-        if level(cluster).await < FOLDERS_FROM {
-            return None;
-        }
+    /// Loses another cluster of the released version, and restores its key.
+    pub(crate) async fn from_a_lost_cluster(cluster: &Installed, released: &Path) -> Self {
         let folders = HOLDERS.map(|region| (region, BackupFolder::create()));
         let restored = Self::lose(released, &folders).await;
         for (region, folder) in &folders {
@@ -40,16 +27,15 @@ impl Restored {
         }
 
         // The third Region has no backup, so it waits until an operator gives its part up.
-        let waits = level(cluster).await >= REGIONS_FROM;
         eventually("the third Region has applied the restore's entries", || async {
             let status = cluster.cli(&["status", "--output", "json"]).await.json();
             let own = status["regions"].as_array()?.iter().find(|region| region["region"] == AP)?;
-            (!waits || own["findings"].as_array()?.iter().any(|finding| finding["name"] == "incomplete")).then_some(())
+            own["findings"].as_array()?.iter().any(|finding| finding["name"] == "incomplete").then_some(())
         })
         .await;
         let given_up = cluster.cli(&["region", "stop-waiting", AP, "--yes", "--output", "json"]).await.done().json();
-        assert_eq!(given_up["waited"], waits);
-        Some(restored)
+        assert_eq!(given_up["waited"], true);
+        restored
     }
 
     async fn lose(released: &Path, folders: &[(&str, BackupFolder)]) -> Self {

@@ -3,7 +3,7 @@
 use crate::audit_log::{self, DAY_FILE, DAY_START};
 use crate::vectors;
 use kms_audit::{
-    AuditLog, Event, Filter, Found, HistoryQuery, MemoryVolume, PageBounds, ReadLine, Search, SignedArchiveNote,
+    Event, Filter, Found, HistoryQuery, MemoryVolume, PageBounds, ReadLine, Search, SignedArchiveNote,
     SignedCheckpoint, key_requests, look_up, tail,
 };
 use kms_types::Timestamp;
@@ -64,7 +64,7 @@ pub fn check(input: &[u8]) -> bool {
 
 /// Checks that a summary changes the answer of a search only if verification finds it wrong.
 fn check_summary(input: &[u8]) -> bool {
-    static CLOSED: LazyLock<MemoryVolume> = LazyLock::new(|| closed_day(AuditLog::allow_pieces));
+    static CLOSED: LazyLock<MemoryVolume> = LazyLock::new(closed_day);
     let volume = CLOSED.after_kill();
     volume.put(SUMMARY_FILE, input);
     let files = audit_log::files(&volume);
@@ -79,11 +79,10 @@ fn check_summary(input: &[u8]) -> bool {
     is_clean
 }
 
-/// Returns a log whose first day is closed and compressed, in the form that `allow` switches on.
-fn closed_day(allow: fn(&AuditLog)) -> MemoryVolume {
+/// Returns a log whose first day is closed and compressed.
+fn closed_day() -> MemoryVolume {
     let volume = MemoryVolume::new();
     let log = audit_log::open(&volume);
-    allow(&log);
     for _ in 0..CALLS {
         audit_log::record(&log, DAY_START, "alias/app");
     }
@@ -103,9 +102,9 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let start: String = log.split_inclusive('\n').take(4).collect();
     let texts = log.split_inclusive('\n').chain([start.as_str(), checkpoint.trim_end()]);
 
-    let pieces = closed_day(AuditLog::allow_pieces);
+    let pieces = closed_day();
     let closed = [
-        closed_day(AuditLog::allow_compression).read(&format!("{DAY_FILE}.gz")),
+        Some(include_bytes!("../../vectors/audit/day-v1.jsonl.gz").to_vec()),
         pieces.read(&format!("{DAY_FILE}.zst")),
         pieces.read(SUMMARY_FILE),
     ];
