@@ -4,8 +4,8 @@
 //! and the Region may have the last copy. So the key resource is unusable, and stays in the store for [`DAYS`] days.
 
 use crate::control::{
-    Activation, ControlBody, ControlState, Holder, HoldingEnd, InitialProperties, KeptProperties, KeyEnd, KeySet, Mark,
-    MaterialVersion, MemberStanding, RecoveryBody, RestoreKeySet, SealedBox, SharedChange,
+    Activation, ControlBody, ControlState, Holder, Holding, HoldingEnd, InitialProperties, KeptProperties, KeyEnd,
+    KeyHistory, KeySet, Mark, MaterialVersion, MemberStanding, RecoveryBody, RestoreKeySet, SealedBox, SharedChange,
 };
 use crate::disable::DisableOrder;
 use crate::recovery::lost_versions::versions_of;
@@ -21,9 +21,6 @@ pub const DAYS: u32 = 7;
 /// Why a key that is set aside cannot return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    /// The format level is too low.
-    #[error("it can be restored after `meridian upgrade finish`")]
-    Upgrade,
     /// Other Regions hold the key.
     #[error(
         "other Regions hold it; it is restored with its material when its owner replicates it to this Region again"
@@ -55,8 +52,19 @@ pub fn is_set_aside(region: &RegionName, control: &ControlState, record: &KeyRec
 
 /// Returns whether the history shows a caller's deletion of a key resource, which an older copy of the store has missed.
 fn was_deleted(region: &RegionName, control: &ControlState, record: &KeyRecord) -> bool {
-    let mut ends = control.history(&record.key_id).into_iter().flat_map(|history| history.ends_in(region));
-    ends.any(|(mark, end)| mark.at >= record.created_at && is_deletion(region, control, (mark, end)))
+    let Some(history) = control.history(&record.key_id) else { return false };
+    history.ends_in(region).any(|(mark, end)| {
+        let is_of_record = mark.at >= record.created_at && !ends_earlier_replica(region, history, mark, record);
+        is_of_record && is_deletion(region, control, (mark, end))
+    })
+}
+
+/// Returns whether an entry has ended a replica that began before a key resource. The entry's own time cannot show that if its
+/// clock was ahead. Only generated material arrives with the replica, and so has its creation time.
+fn ends_earlier_replica(region: &RegionName, history: &KeyHistory, end: Mark, record: &KeyRecord) -> bool {
+    let is_ended = |it: &&Holding| it.region == *region && it.ended.is_some_and(|(mark, _)| mark == end);
+    let first = history.holdings.iter().filter(is_ended).min_by_key(|it| it.from.index);
+    record.origin != Origin::External && first.is_some_and(|it| it.from.at < record.created_at)
 }
 
 /// Returns the same of an imported version. The last holding decides, because a caller may have imported it again.

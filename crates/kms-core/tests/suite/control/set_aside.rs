@@ -265,6 +265,23 @@ fn a_replica_that_a_leader_with_a_fast_clock_has_released_is_set_aside() {
 }
 
 #[test]
+fn a_deletion_by_a_clock_that_was_ahead_does_not_cover_a_later_replica() {
+    let mut site = Site::new(b());
+    site.create(Origin::AwsKms);
+    site.log.replicate();
+    let body = ControlBody::RemoveReplica { key_id: key(), added_at: site.log.added_at(&b()) };
+    let removal = ControlCommand { proposal_id: ProposalId([9; 16]), region: b(), at: at(1_000_000), body };
+    site.log.now += 1;
+    site.log.state.apply(LogPosition { term: 1, index: site.log.now }, &removal);
+
+    let before_the_new_replica = site.log.state.clone();
+    site.log.replicate();
+    site.settle();
+    site.log.state = before_the_new_replica;
+    assert!(site.settle() && site.has_material());
+}
+
+#[test]
 fn a_deletion_that_has_left_the_journal_does_not_let_a_region_join_a_restored_key() {
     let mut site = Site::holding(a(), Origin::AwsKms);
     site.log.replicate();
