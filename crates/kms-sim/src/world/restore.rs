@@ -8,6 +8,7 @@ use crate::steps::Boxes as _;
 use kms_core::control::ControlBody;
 use kms_core::recovery::backup::{KeyBackup, SharedBackup};
 use kms_core::recovery::copies::StoredKey;
+use kms_core::recovery::legacy::Answer;
 use kms_core::recovery::restore::{
     Action, Batch, Consent, Fate, Handover, KeyPlan, Obstacle, Offer, Present, Restorer, Stamping, Terms,
 };
@@ -30,6 +31,8 @@ pub(crate) struct Restoring {
     by: By,
     /// Keys that were skipped, because a part of the backup has no material of them, or has their destruction.
     skipped: BTreeSet<KeyId>,
+    /// Keys for which the operator has answered a question with `--same-replica`.
+    same_replicas: BTreeSet<KeyId>,
     /// Whether everything has returned that could, so that the command ends with 0.
     is_complete: bool,
 }
@@ -73,7 +76,15 @@ impl World {
             }));
         }
         let (start, skipped) = (self.sites[backup.at].starts, BTreeSet::new());
-        Restoring { backup, stages, start, by: By::Operator, skipped, is_complete: true }
+        Restoring {
+            backup,
+            stages,
+            start,
+            by: By::Operator,
+            skipped,
+            same_replicas: BTreeSet::new(),
+            is_complete: true,
+        }
     }
 
     fn terms(&self, signed: &Signed) -> Terms {
@@ -119,6 +130,7 @@ impl World {
         let terms = Terms {
             is_certain: command.by != By::Region { is_certain: false },
             landmarks: if let Stage::Shared(landmarks, ..) = &stage { Some(*landmarks.clone()) } else { None },
+            answers: command.same_replicas.iter().map(|key_id| (*key_id, Answer::SameReplica)).collect(),
             ..self.terms(signed)
         };
         if is_ready {
@@ -187,6 +199,15 @@ impl World {
             report.obstacle = handover.and_then(|handover| self.ask_holders(at, report.key_id, handover));
         }
         self.trace(|world| format!("{}: restore of {:?}: {report:?}", world.sites[at].region, signed.origin.taken_at));
+
+        // The key's owner knows that the Region has never deleted it.
+        let was_deleted =
+            || self.ledger.destroyed.iter().any(|(site, (key_id, _))| (*site, *key_id) == (at, report.key_id));
+        let is_asked = matches!(report.obstacle, Some(Obstacle::Kinship { .. })) && command.by == By::Operator;
+        if is_asked && !was_deleted() && command.same_replicas.insert(report.key_id) {
+            return true;
+        }
+
         let Some(step) = step.filter(|_| steps < STEPS_MAX) else {
             let is_complete = report.obstacle.is_none() && steps < STEPS_MAX;
             command.is_complete &= is_complete;
