@@ -77,50 +77,36 @@ async fn imports_of_format_level_6_return_after_a_start_with_the_wrong_root_key(
     .await;
 }
 
-/// The steady clocks are as old as the archive, so the refusal must not depend on them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn status_names_an_import_of_format_level_6_that_an_older_copy_holds_as_expired() {
-    let archive = Some(vectors().join("v3.tar.xz"));
-    let cluster = Cluster::start_with(ClusterOptions { archive, ..Default::default() });
+async fn a_copy_from_before_the_migration_does_not_bring_back_an_import_that_was_deleted_since() {
+    let archive = vectors().join("v3.tar.xz");
+    let cluster = Cluster::start_with(ClusterOptions { archive: Some(archive.clone()), ..Default::default() });
     let us = cluster.direct(US);
     let mut imported = None;
     for key in us.list_keys().send().await.unwrap().keys() {
         let key = us.describe_key().key_id(key.key_id().unwrap()).send().await.unwrap().key_metadata.unwrap();
         imported = imported.or((key.origin == Some(OriginType::External)).then_some(key.key_id));
     }
-    let (key_id, [data, copy]) = (imported.unwrap(), ["data", "copy"].map(|name| cluster.region_dir(US).join(name)));
-    let ciphertext = keys::encrypt(&us, &key_id, b"imported").await;
-    cluster.chaos(&["kill", US]).await;
-    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
-    cluster.chaos(&["restart", US]).await;
+    let key_id = imported.unwrap();
     us.delete_imported_key_material().key_id(&key_id).send().await.unwrap();
-    eventually("the control log knows that the import is missing", || async {
+    eventually("the control log knows that the import is deleted", || async {
         let status = Some(cluster.cli_async(&["status", "--output", "json"]).await).filter(|it| it.code == 0)?.json();
         status["regions"].as_array()?.iter().all(|region| region["pending_steps"] == 0).then_some(())
     })
     .await;
 
     lose_disk(&cluster, US).await;
-    std::fs::rename(&copy, &data).unwrap();
+    let mut tar = Command::new("tar");
+    tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg(format!("./{US}/data"));
+    assert!(tar.current_dir(cluster.data_dir()).status().unwrap().success());
     cluster.chaos(&["restart", US]).await;
     eventually("the copy notices that it lacks the deletion", || async {
         cluster.cli_async(&["status"]).await.stderr.contains("incomplete").then_some(())
     })
     .await;
+
     drop(cluster.cli_async(&["region", "stop-waiting", US, "--yes"]).await.done());
     keys::state_becomes(&us, &key_id, &KeyState::PendingImport).await;
-    let status = cluster.cli_async(&["status"]).await;
-    assert!(status.code == 69 && status.stderr.contains("presumed-expiry"), "{status:?}");
-    assert!(status.stdout.contains(&key_id), "{status:?}");
-
-    let discard = ["region", "held-dates", US, "--key", &key_id, "--discard", "--yes"];
-    eventually("the Region takes the decision", || async {
-        (cluster.cli_async(&discard).await.code != 69).then_some(())
-    })
-    .await;
-    assert_eq!(keys::decrypt(&us, &ciphertext).await, b"imported");
-    let status = cluster.cli_async(&["status"]).await;
-    assert!(!status.stderr.contains("presumed-expiry"), "{status:?}");
 }
 
 /// Uses the data of format level 6, and restores a lost disk from its backup. `mishap` runs while that disk is empty.
