@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 /// Pause before the Regions are asked again whether they have applied the new level.
 const POLL_PAUSE: Duration = Duration::from_millis(100);
-/// Why nothing can be finished while every Region runs an earlier version than those with this service.
+/// Why nothing can be finished without a Region that describes the upgrade.
 const NOT_BEGUN: &str = "no Region that answers runs a version with a format to switch on; update the Regions first";
 
 /// What the Regions report about an upgrade, and what finishing it would do.
@@ -37,6 +37,9 @@ pub struct Plan {
     through: Option<RegionName>,
     #[serde(skip)]
     without: Vec<RegionName>,
+    /// The other members that this Region knows. The cluster file may also name Regions that were given up.
+    #[serde(skip)]
+    peers: Vec<String>,
 }
 
 /// A format level that is not in force yet.
@@ -107,7 +110,7 @@ pub async fn apply(client: &Client, plan: &Plan) -> Result<Finished> {
             Finished { level: answer.level, raised: answer.raised }
         }
     };
-    await_level(client, finished.level, &plan.without).await?;
+    await_level(client, finished.level, plan).await?;
     Ok(finished)
 }
 
@@ -119,7 +122,7 @@ impl Plan {
     ) -> Self {
         let (through, described) = described.unzip();
         let level = described.as_ref().map(|described| described.level);
-        let DescribeUpgradeResponse { next_levels, obstacles, .. } = described.unwrap_or_default();
+        let DescribeUpgradeResponse { next_levels, obstacles, members, .. } = described.unwrap_or_default();
         let version = |region: &RegionName, status: RegionStatus| RegionVersion {
             region: region.to_string(),
             version: status.version,
@@ -141,7 +144,14 @@ impl Plan {
             regions: regions.collect(),
             through,
             without: without.to_vec(),
+            peers: members.into_iter().map(|member| member.region).collect(),
         }
+    }
+
+    /// Returns whether a Region must apply the new level before the command ends.
+    fn waits_for(&self, region: &RegionName) -> bool {
+        let is_member = self.through.as_ref() == Some(region) || self.peers.iter().any(|peer| peer == region.as_str());
+        is_member && !self.without.contains(region)
     }
 
     /// Checks that nothing prevents what is left to do.
@@ -213,12 +223,12 @@ fn without_others(without: &[RegionName], asked: &RegionName) -> Vec<String> {
 }
 
 /// Waits until every Region that has to answer has applied the level.
-async fn await_level(client: &Client, level: u32, without: &[RegionName]) -> Result<()> {
+async fn await_level(client: &Client, level: u32, plan: &Plan) -> Result<()> {
     let until = Instant::now() + client.change_timeout();
     loop {
         let mut waiting = Vec::new();
         for (region, answer) in client.statuses().await? {
-            if answer.ok().and_then(|status| status.format_level) < Some(level) && !without.contains(&region) {
+            if answer.ok().and_then(|status| status.format_level) < Some(level) && plan.waits_for(&region) {
                 waiting.push(region.to_string());
             }
         }
@@ -276,8 +286,11 @@ mod tests {
 Finishing the upgrade switches on:
   level 2  Feature 2.
   level 3  Feature 3.
-`meridian upgrade finish` does this. Until then, each Region can return to the version from which it came.";
+`meridian upgrade finish` does this. Until then, the cluster accepts no change.";
         assert_eq!(plan.sentences().join("\n"), expected);
+
+        let at_floor = Plan { level: Some(FormatLevel::FLOOR.0), ..plan };
+        assert!(at_floor.sentences().concat().ends_with("each Region can return to the version from which it came."));
     }
 
     #[test]
