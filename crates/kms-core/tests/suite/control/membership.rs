@@ -286,9 +286,7 @@ fn a_region_cannot_make_itself_a_holder_of_a_key_that_never_left_the_cluster() {
     let mut log = Log::with_key(false);
     let mut versions = log.state.key_set(&key()).unwrap().materials.clone();
     versions[0].material_id = kms_types::KeyMaterialId::from_bytes([99; 32]);
-    for (joins, versions, refusal) in
-        [(Some(KeptProperties::default()), Vec::new(), Refusal::NoReplica), (None, versions, Refusal::NotConfirmed)]
-    {
+    for (joins, versions) in [(Some(KeptProperties::default()), Vec::new()), (None, versions)] {
         let body = RestoreMaterial {
             key_id: key(),
             versions,
@@ -298,7 +296,7 @@ fn a_region_cannot_make_itself_a_holder_of_a_key_that_never_left_the_cluster() {
             rotation: None,
             on_behalf_of: None,
         };
-        log.refuses(&b(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))), refusal);
+        log.refuses(&b(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))), Refusal::NotConfirmed);
     }
 }
 

@@ -4,7 +4,7 @@ use super::control_log::{Link, Seat, SharedLog};
 use super::regional_log::TestRegionalLog;
 use super::sources::{Stream, TestClock, TestWorkers};
 use kms_core::control::{
-    ControlBody, ControlChange, ControlCommand, ControlOutcome, FormatLevel, RegionRole, RegisterRegion, ResidencyRule,
+    ControlBody, ControlChange, ControlCommand, ControlOutcome, RegionRole, RegisterRegion, ResidencyRule,
     ResidencyRules,
 };
 use kms_crypto::{Entropy, KekEpoch, RegionKek, SealingKey};
@@ -90,22 +90,8 @@ impl Cluster {
         change: impl Fn(&mut ServiceConfig),
         entropy: impl Fn(&str) -> Arc<dyn Entropy>,
     ) -> Self {
-        Self::build_at(FormatLevel::LATEST, regions, change, entropy)
-    }
-
-    /// Creates connected Regions whose upgrade from the previous release is not finished.
-    pub(crate) fn at_floor(regions: &[&str]) -> Self {
-        Self::build_at(FormatLevel::FLOOR, regions, |_| {}, |region| Arc::new(Stream::new(region)))
-    }
-
-    fn build_at(
-        level: FormatLevel,
-        regions: &[&str],
-        change: impl Fn(&mut ServiceConfig),
-        entropy: impl Fn(&str) -> Arc<dyn Entropy>,
-    ) -> Self {
         let clock = Arc::new(TestClock::new());
-        let log = Arc::new(SharedLog::new(Arc::clone(&clock), level));
+        let log = Arc::new(SharedLog::new(Arc::clone(&clock)));
         let mut cluster = Self {
             clock,
             log,

@@ -35,7 +35,6 @@ pub(crate) enum Link {
 pub(crate) struct SharedLog {
     clock: Arc<TestClock>,
     /// The level in force at the start.
-    level: FormatLevel,
     inner: Mutex<Inner>,
 }
 
@@ -81,14 +80,14 @@ impl Place {
 }
 
 impl SharedLog {
-    pub(crate) fn new(clock: Arc<TestClock>, level: FormatLevel) -> Self {
-        Self { clock, level, inner: Mutex::default() }
+    pub(crate) fn new(clock: Arc<TestClock>) -> Self {
+        Self { clock, inner: Mutex::default() }
     }
 
     pub(crate) fn join(&self, published: Arc<PublishedState>, keys_per_account: usize, keyring: Option<Arc<Keyring>>) {
         let region = published.region().clone();
         let mut state = ControlState::default();
-        let level = ControlChange::PutFormatLevel(self.level);
+        let level = ControlChange::PutFormatLevel(FormatLevel::LATEST);
         state.absorb(&level);
         published.absorb_control(&[level]);
 
