@@ -1,9 +1,14 @@
 //! Clusters of version 0.6 that were killed, or that have a lagging Region, lose nothing in an upgrade.
 
 use meridian_tests::saved::Saved;
+use meridian_tests::{AP, EU, US};
 
 async fn upgrades(mut saved: Saved) {
     saved.cluster.start_all().await;
+    finishes(saved).await;
+}
+
+async fn finishes(saved: Saved) {
     saved.check().await;
     saved.cluster.until_settled().await;
 
@@ -24,5 +29,8 @@ async fn a_lagging_region_of_version_0_6_catches_up_before_the_upgrade_is_finish
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_a_killed_cluster_of_version_0_6_can_be_upgraded() {
-    upgrades(Saved::unpack_as_copy("9a4732b-killed")).await;
+    let mut saved = Saved::unpack_as_copy("9a4732b-killed");
+    saved.cluster.start_all().await;
+    drop(saved.cluster.cli(&["region", "accept-restored", US, EU, AP, "--yes"]).await.done());
+    finishes(saved).await;
 }

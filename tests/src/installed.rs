@@ -115,7 +115,7 @@ impl Installed {
         let mut tar = Command::new("tar");
         tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg("--directory").arg(&directory);
         assert!(tar.status().expect("tar can be run").success(), "{} is unpacked", archive.display());
-        cluster.has_former_files = !directory.join("backup-keys").exists();
+        cluster.has_former_files = true;
 
         let node_files = regions.iter().map(|region| directory.join(region).join("node.toml"));
         for file in node_files.chain([directory.join("cluster.toml")]) {

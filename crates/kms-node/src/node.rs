@@ -78,9 +78,9 @@ pub use settling::{SEED_MARKER, SEED_STEP};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use storage::legacy_store;
 use storage::regional_writer::{ChangeRecord, RegionalWriter};
 use storage::start_reserve::StartReserve;
-use storage::unstamped_store;
 use system::{SystemClock, SystemEntropy};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -485,7 +485,7 @@ fn start_regional(
     failed: &CancellationToken,
 ) -> anyhow::Result<RegionalParts> {
     let SystemParts { store, clock, entropy } = system;
-    unstamped_store::migrate(config, store.as_ref(), record.folder(), clock.as_ref())?;
+    legacy_store::migrate(config, store.as_ref(), record.folder(), clock.as_ref())?;
     let regional = RegionalWriter::start(
         Arc::clone(&store),
         Arc::clone(published),

@@ -1,7 +1,7 @@
 //! The rules for data from below format level 9: stores, backups, folders and kept properties of 0.1, 0.2 and 0.3.
 //!
 //! This module is the border of recovery. Other modules call it where such data can arrive, and deal only with stamps and
-//! lineages themselves. A node supplies the facts in `storage/unstamped_store.rs` and `backup_folder/upgraded_copy.rs`.
+//! lineages themselves. A node supplies the facts in `storage/legacy_store.rs` and `backup_folder/legacy_copy.rs`.
 //!
 //! **These rules are frozen.** Their tests must keep passing, and they get no further cases. docs/earlier-versions.md lists
 //! their known limits.

@@ -46,8 +46,7 @@ impl MembersService {
         let started = Instant::now();
         while self.handles.control.state().members().len() == 0 {
             if started.elapsed() > RECORD_WAIT {
-                let text = "the members of the cluster are not on record yet: a Region runs an earlier version, or does \
-                            not answer";
+                let text = "the members of the cluster are not on record yet: no majority answers";
                 return Err(Status::unavailable(text));
             }
             tokio::time::sleep(RECORD_PAUSE).await;

@@ -16,7 +16,7 @@ fn voucher_bytes(key_id: &KeyId, material_id: &KeyMaterialId) -> Vec<u8> {
 }
 
 impl KeyBackup {
-    /// Adds the vouchers that a restore may need. Backups without stamps get none, because earlier versions read them.
+    /// Adds the vouchers that a restore may need.
     ///
     /// # Errors
     /// The first error of `sign`.
@@ -28,7 +28,7 @@ impl KeyBackup {
         } else {
             record.is_multi_region()
         };
-        for version in record.materials.iter().filter(|_| is_needed && self.stamps.is_some()) {
+        for version in record.materials.iter().filter(|_| is_needed) {
             self.vouchers.insert(version.material_id, sign(&voucher_bytes(&record.key_id, &version.material_id))?);
         }
         Ok(self)

@@ -15,11 +15,11 @@ pub(crate) mod following;
 mod founding;
 mod inspector;
 pub(crate) mod keeper;
+mod legacy_copy;
 mod pruning;
 pub(crate) mod recorder;
 mod self_restore;
 mod survey;
-mod upgraded_copy;
 mod writers;
 
 use super::installation;

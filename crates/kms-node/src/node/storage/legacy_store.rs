@@ -1,4 +1,4 @@
-//! Gives stamps to a store that a version without them has written last; see `kms_core::recovery::legacy`.
+//! Gives stamps to a store that a version without them has written last; see `kms_core::recovery::legacy`. **This is frozen.**
 //!
 //! Versions 0.3 to 0.6 let such a version open the store again until `upgrade finish`. It ignores the rows of stamps, so they are
 //! void afterwards. The sequence number of the regional log shows whether it has written.

@@ -1,4 +1,5 @@
 //! Checks against the folder whether a store of 0.1 or 0.2 is an older copy, before that store gets its stamps.
+//! **This is frozen.**
 
 use super::BackupFolder;
 use super::survey::{Standing, Survey};
