@@ -100,12 +100,6 @@ async fn a_copy_from_before_the_migration_does_not_bring_back_an_import_that_was
     tar.args(["--extract", "--no-same-owner", "--file"]).arg(archive).arg(format!("./{US}/data"));
     assert!(tar.current_dir(cluster.data_dir()).status().unwrap().success());
     cluster.chaos(&["restart", US]).await;
-    eventually("the copy notices that it lacks the deletion", || async {
-        cluster.cli_async(&["status"]).await.stderr.contains("incomplete").then_some(())
-    })
-    .await;
-
-    drop(cluster.cli_async(&["region", "stop-waiting", US, "--yes"]).await.done());
     keys::state_becomes(&us, &key_id, &KeyState::PendingImport).await;
 }
 

@@ -1,4 +1,4 @@
-"""Saves a clean, a killed and a lagging cluster of a released version: `python -m saved_clusters MERIDIAN COMMIT LEVEL`."""
+"""Saves a clean, a killed and a lagging cluster of a release: `python -m saved_clusters MERIDIAN COMMIT LEVEL`."""
 
 import argparse
 import dataclasses

@@ -24,8 +24,13 @@ pub(crate) async fn of_all_saved_clusters() {
     assert_eq!(names.len(), 24, "eight releases, each clean, killed and lagging: {names:?}");
 
     let runs = names.into_iter().flat_map(|name| [(name.clone(), false), (name, true)]);
-    let tasks = futures::stream::iter(runs).map(|(name, kills)| tokio::spawn(migrate(name, kills)));
-    tasks.buffer_unordered(AT_ONCE).for_each(async |ended| ended.unwrap()).await;
+    let results = futures::stream::iter(runs).map(|(name, kills)| async move {
+        let has_failed = tokio::spawn(migrate(name.clone(), kills)).await.is_err();
+        has_failed.then_some((name, kills))
+    });
+
+    let failed: Vec<_> = results.buffer_unordered(AT_ONCE).filter_map(std::future::ready).collect().await;
+    assert!(failed.is_empty(), "these clusters have failed, with or without kills: {failed:?}");
 }
 
 async fn migrate(name: String, kills: bool) {
@@ -33,11 +38,16 @@ async fn migrate(name: String, kills: bool) {
     let mut folders = Vec::new();
     for region in REGIONS {
         saved.cluster.set_arguments(region, &["--migrate"]);
-        // Version 0.1 has no backup folders.
+
+        // Version 0.1 has no backup folders, and no Region of 0.2 restores itself.
+        let file = std::fs::read_to_string(saved.cluster.directory().join(region).join("node.toml")).unwrap();
         if !saved.cluster.directory().join("backup-keys").exists() {
             let folder = BackupFolder::create();
             saved.cluster.configure(region, &folder.section());
             folders.push(folder);
+        }
+        if !file.contains("self_restore = true") {
+            saved.cluster.configure(region, "[backup]\nself_restore = true\n");
         }
     }
 

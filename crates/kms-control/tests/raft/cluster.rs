@@ -5,7 +5,9 @@ use crate::harness::{
     registered,
 };
 use kms_control::ControlRole;
-use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, FormatLevel, OperatorBody, Refusal};
+use kms_core::control::{
+    ControlBody, ControlCommand, ControlOutcome, FormatLevel, OperatorBody, RecoveryBody, Refusal,
+};
 use kms_proto::control_codec::{FORMAT_LEVEL_PREFIX, decode_outcome, encode_command};
 use kms_proto::peer::v1 as pb;
 use kms_service::{ControlLog, ControlLogError, PeerError, Peers};
@@ -87,8 +89,8 @@ async fn a_peer_from_before_the_previous_release_is_refused() {
     let cluster = Cluster::start().await;
     cluster.register(0, 1).await;
 
-    // Such a peer does not name its process.
-    let mut client = cluster.bare_client_as(1, 0);
+    // Such a peer does not name its process. Its log is empty, so it fits every founding.
+    let mut client = cluster.bare_client_as(1, 0).with_header("meridian-founding", "empty".parse().unwrap());
     let probe = pb::ProbeRequest { node_id: 2, ..Default::default() };
     let refusals =
         [client.probe(probe).await.unwrap_err(), client.read_index(pb::ReadIndexRequest::default()).await.unwrap_err()];
@@ -364,7 +366,7 @@ async fn a_repeated_proposal_takes_effect_once() {
     let (first, second) = (encode_command(&command(1)), encode_command(&command(2)));
     let mut outcomes = Vec::new();
     for bytes in [&first, &first, &second] {
-        let request = pb::ProposeRequest { command: bytes.clone().into(), node_id: 0 };
+        let request = pb::ProposeRequest { command: bytes.clone().into(), node_id: proposer as u64 + 1 };
         let answer = cluster.client_as(proposer, leader).propose(request).await.unwrap().into_inner();
         let Some(pb::propose_response::Result::Committed(done)) = answer.result else { panic!("{answer:?}") };
         outcomes.push(decode_outcome(&done.outcome).unwrap());
@@ -385,7 +387,7 @@ async fn a_region_speaks_for_itself_only() {
         at: Timestamp::from_millis(1),
         body: crate::harness::register(9),
     };
-    let request = pb::ProposeRequest { command: encode_command(&command).into(), node_id: 0 };
+    let request = pb::ProposeRequest { command: encode_command(&command).into(), node_id: caller as u64 + 1 };
     assert_eq!(client.propose(request).await.unwrap_err().code(), Code::PermissionDenied);
     // Nor may it confirm its own new keys.
     let trust = RecoveryBody::TrustKeys {
@@ -399,7 +401,7 @@ async fn a_region_speaks_for_itself_only() {
         at: Timestamp::from_millis(1),
         body: ControlBody::Recovery(trust),
     };
-    let request = pb::ProposeRequest { command: encode_command(&command).into(), node_id: 0 };
+    let request = pb::ProposeRequest { command: encode_command(&command).into(), node_id: caller as u64 + 1 };
     assert_eq!(client.propose(request).await.unwrap_err().code(), Code::PermissionDenied);
     let vote = Some(pb::Vote { term: 1_000, node_id: other as u64 + 1, committed: false });
     let ballot = pb::VoteRequest { vote, ..pb::VoteRequest::default() };
@@ -407,7 +409,7 @@ async fn a_region_speaks_for_itself_only() {
     let append = pb::AppendEntriesRequest { vote, ..pb::AppendEntriesRequest::default() };
     let mut answers = client.append_entries(tokio_stream::iter([append])).await.unwrap().into_inner();
     assert_eq!(answers.message().await.unwrap_err().code(), Code::PermissionDenied);
-    let garbage = pb::ProposeRequest { command: vec![0xff; 32].into(), node_id: 0 };
+    let garbage = pb::ProposeRequest { command: vec![0xff; 32].into(), node_id: caller as u64 + 1 };
     assert_eq!(client.propose(garbage).await.unwrap_err().code(), Code::InvalidArgument);
     assert!(cluster.node(leader).state().region(&region(other)).is_none());
     assert_eq!(cluster.node(leader).status().role, ControlRole::Leader);
