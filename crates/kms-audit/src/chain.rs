@@ -134,13 +134,21 @@ pub(crate) fn parse_hex(text: &[u8]) -> Option<Vec<u8>> {
     pairs.iter().map(|pair| hex_byte(*pair)).collect()
 }
 
+/// Looks the digits up, because a processor cannot predict a branch for each digit of a hash.
 fn hex_byte([high, low]: [u8; 2]) -> Option<u8> {
-    let digit = |c: u8| match c {
-        b'0'..=b'9' => Some(c - b'0'),
-        b'a'..=b'f' => Some(c - b'a' + 10),
-        _ => None,
+    const NO_DIGIT: u8 = 16;
+    const VALUES: [u8; 256] = {
+        let mut values = [NO_DIGIT; 256];
+        let mut value = 0;
+        while value < NO_DIGIT {
+            values[b"0123456789abcdef"[value as usize] as usize] = value;
+            value += 1;
+        }
+        values
     };
-    Some(digit(high)? << 4 | digit(low)?)
+
+    let [high, low] = [high, low].map(|digit| VALUES.get(usize::from(digit)).copied().unwrap_or(NO_DIGIT));
+    (high | low < NO_DIGIT).then_some(high << 4 | low)
 }
 
 impl fmt::Display for RecordHash {
