@@ -1,5 +1,7 @@
 //! Parameters and elements of a record: typed values of permitted members, in the order of their names.
 
+mod deserializer;
+
 use crate::Member;
 use crate::calendar::element_time;
 use crate::json::JsonLine;
@@ -53,7 +55,12 @@ impl<'a> Elements<'a> {
     /// Adds a text. A key identifier is recorded as the caller wrote it.
     #[must_use]
     pub fn text(self, member: Member, value: impl Into<Cow<'a, str>>) -> Self {
-        self.with(member, Value::Text(value.into()))
+        let mut text = value.into();
+        // Indentation must not push statements out of the record. JSON has no line break within a text.
+        if text.len() > POLICY_AS_GIVEN_BYTES_MAX && member.is_policy() {
+            text = Cow::Owned(text.lines().map(str::trim_ascii).collect());
+        }
+        self.with(member, Value::Text(text))
     }
 
     /// Adds a number.
@@ -121,10 +128,6 @@ impl<'a> Elements<'a> {
         for (member, value) in &self.0 {
             let name = member.name();
             match value {
-                // Indentation must not push statements out of the record. JSON has no line break within a text.
-                Value::Text(text) if text.len() > POLICY_AS_GIVEN_BYTES_MAX && member.is_policy() => {
-                    line.text(name, &text.lines().map(str::trim_ascii).collect::<String>(), POLICY_BYTES_MAX);
-                }
                 Value::Text(text) => line.text(name, text, bytes_max(*member)),
                 Value::Number(number) => line.number(name, *number),
                 Value::Flag(flag) => line.flag(name, *flag),
