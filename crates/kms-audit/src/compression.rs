@@ -6,7 +6,7 @@
 
 use crate::log_files::content::{Codec, Content};
 use crate::log_files::{BLOCK, LogFiles, Piece, compressed_file, length, summary_file, zstandard};
-use crate::summary::{Summary, SummaryFile};
+use crate::summary::{Summary, SummaryFile, WrittenSummary};
 use crate::verify::Verification;
 use crate::{Evidence, Signature, Verifier, Volume, VolumeFile};
 use kms_types::RegionName;
@@ -27,6 +27,9 @@ pub(crate) enum NotCompressed {
     /// The file stays as it is, as evidence.
     #[error("the file has {0} findings")]
     Findings(u64),
+    /// The chain is unbroken, but another program has replaced or removed records. The file stays as it is too.
+    #[error("the file does not have the records that were written into it")]
+    Replaced,
     /// The file system failed, or has too little space.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -37,7 +40,7 @@ impl NotCompressed {
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Stopped => false,
-            Self::Findings(_) => true,
+            Self::Findings(_) | Self::Replaced => true,
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
         }
     }
@@ -48,6 +51,8 @@ impl NotCompressed {
 pub(crate) struct ClosedPiece<'a> {
     pub(crate) files: &'a LogFiles,
     pub(crate) piece: Piece,
+    /// The summary that this process has built while it wrote the piece. Without it the records are parsed.
+    pub(crate) written: Option<&'a WrittenSummary>,
     /// Called repeatedly; the work stops soon after it returns `false`.
     pub(crate) continues: &'a dyn Fn() -> bool,
 }
@@ -92,8 +97,13 @@ impl ClosedPiece<'_> {
     pub(crate) fn summarise(self) -> Result<(), NotCompressed> {
         let name = summary_file(self.files.log().region(), self.piece);
         write_durably(self.files.volume(), &name, |_, file| {
+            if let Some(written) = self.written {
+                self.check_chain(&mut |_| Ok(()))?;
+                return Ok(written.store(file)?);
+            }
+
             let mut summary = SummaryFile::create(file)?;
-            self.check_chain(&mut |line| summary.add(line))?;
+            self.check_chain(&mut |line| summary.add_line(line))?;
             Ok(summary.finish()?)
         })
     }
@@ -109,11 +119,13 @@ impl ClosedPiece<'_> {
         Ok(Summary::open(self.files, self.piece, length)?.is_some_and(|summary| summary.is_present_version()))
     }
 
-    /// Verifies the chain of the piece, and passes each record to `each`.
+    /// Verifies the chain of the piece, and that it is what this process has written. Passes each record to `each`.
     fn check_chain(self, each: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> Result<(), NotCompressed> {
         let mut verification = Verification::new(self.files.log(), &Evidence::none(&NoKeys));
         let mut outcome = Ok(());
-        let read = verification.read_piece(self.piece, self.files.open(self.piece)?, &mut |line, _| {
+        let content = self.files.open(self.piece)?;
+        let piece_length = content.length()?;
+        let read = verification.read_piece(self.piece, content, &mut |line, _| {
             outcome = each(line);
             if outcome.is_ok() && (self.continues)() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
@@ -122,10 +134,14 @@ impl ClosedPiece<'_> {
             return Err(NotCompressed::Stopped);
         }
 
-        match verification.finish().findings_total {
-            0 => Ok(()),
-            findings => Err(NotCompressed::Findings(findings)),
+        let report = verification.finish();
+        if !report.is_clean() {
+            return Err(NotCompressed::Findings(report.findings_total));
         }
+        if self.written.is_some_and(|written| !written.is_of(piece_length, report.last)) {
+            return Err(NotCompressed::Replaced);
+        }
+        Ok(())
     }
 
     /// Fails unless readers get the same bytes from both files.

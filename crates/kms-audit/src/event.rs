@@ -1,10 +1,12 @@
 //! Parses records for searches.
 
+use crate::record::Envelope;
 use crate::summary::Term;
-use crate::{CallerName, Head, RecordHash};
-use kms_types::{KeyId, Timestamp};
+use crate::{CallerName, EventSource, Head, KeyRequest, RecordHash, RoleIdentity, Uuid};
+use kms_types::{KeyId, RegionName, Timestamp};
 use serde::Deserialize;
 use std::borrow::Cow;
+use std::ops::Deref;
 
 /// The searchable members of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +64,25 @@ pub(crate) fn may_contain(record: &str, text: &str) -> bool {
     !text.bytes().all(is_plain) || memchr::memmem::find(record.as_bytes(), text.as_bytes()).is_some()
 }
 
+/// A text that is borrowed from its line unless it has escapes. Serde copies a plain `Cow` within an `Option`.
+#[derive(Debug, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl Deref for Text<'_> {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl<'a> From<&'a str> for Text<'a> {
+    fn from(text: &'a str) -> Self {
+        Self(Cow::Borrowed(text))
+    }
+}
+
 /// A record that borrows its texts from the line.
 #[derive(Debug, Deserialize)]
 pub(crate) struct RawEvent<'a> {
@@ -76,19 +97,19 @@ pub(crate) struct RawEvent<'a> {
     #[serde(borrow, rename = "sourceIPAddress")]
     source_address: Cow<'a, str>,
     #[serde(borrow, rename = "errorCode")]
-    pub(crate) error_code: Option<Cow<'a, str>>,
+    pub(crate) error_code: Option<Text<'a>>,
     #[serde(borrow, rename = "requestParameters")]
     parameters: Option<RawParameters<'a>>,
     #[serde(rename = "additionalEventData")]
     additional: Option<RawAdditional>,
     #[serde(borrow, rename = "requestID")]
-    pub(crate) request_id: Option<Cow<'a, str>>,
+    pub(crate) request_id: Option<Text<'a>>,
     #[serde(borrow, rename = "eventID")]
     event_id: Cow<'a, str>,
     #[serde(borrow, default)]
     resources: Vec<RawResource<'a>>,
     #[serde(borrow, rename = "recipientAccountId")]
-    recipient: Option<Cow<'a, str>>,
+    recipient: Option<Text<'a>>,
     #[serde(borrow, rename = "serviceEventDetails")]
     pub(crate) details: Option<RawDetails<'a>>,
     #[serde(borrow)]
@@ -99,15 +120,15 @@ pub(crate) struct RawEvent<'a> {
 #[serde(rename_all = "camelCase")]
 struct RawIdentity<'a> {
     #[serde(borrow)]
-    arn: Option<Cow<'a, str>>,
+    arn: Option<Text<'a>>,
     #[serde(borrow)]
-    principal_id: Option<Cow<'a, str>>,
+    principal_id: Option<Text<'a>>,
     #[serde(borrow)]
-    access_key_id: Option<Cow<'a, str>>,
+    access_key_id: Option<Text<'a>>,
     #[serde(borrow)]
-    user_name: Option<Cow<'a, str>>,
+    user_name: Option<Text<'a>>,
     #[serde(borrow)]
-    invoked_by: Option<Cow<'a, str>>,
+    invoked_by: Option<Text<'a>>,
     #[serde(borrow)]
     session_context: Option<RawSession<'a>>,
 }
@@ -122,9 +143,9 @@ struct RawSession<'a> {
 #[serde(rename_all = "camelCase")]
 struct RawRole<'a> {
     #[serde(borrow)]
-    arn: Option<Cow<'a, str>>,
+    arn: Option<Text<'a>>,
     #[serde(borrow)]
-    user_name: Option<Cow<'a, str>>,
+    user_name: Option<Text<'a>>,
 }
 
 /// The members with which a caller can name a key, and what AWS sends with a call of the external key store.
@@ -132,13 +153,13 @@ struct RawRole<'a> {
 #[serde(rename_all = "camelCase")]
 struct RawParameters<'a> {
     #[serde(borrow)]
-    key_id: Option<Cow<'a, str>>,
+    key_id: Option<Text<'a>>,
     #[serde(borrow)]
-    source_key_id: Option<Cow<'a, str>>,
+    source_key_id: Option<Text<'a>>,
     #[serde(borrow)]
-    destination_key_id: Option<Cow<'a, str>>,
+    destination_key_id: Option<Text<'a>>,
     #[serde(borrow)]
-    target_key_id: Option<Cow<'a, str>>,
+    target_key_id: Option<Text<'a>>,
     request_metadata: Option<serde_json::Value>,
 }
 
@@ -151,7 +172,7 @@ struct RawAdditional {
 #[derive(Debug, Deserialize)]
 struct RawResource<'a> {
     #[serde(borrow, rename = "ARN")]
-    arn: Cow<'a, str>,
+    arn: Text<'a>,
 }
 
 /// Searchable details of service events.
@@ -159,7 +180,7 @@ struct RawResource<'a> {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RawDetails<'a> {
     #[serde(borrow)]
-    key_id: Option<Cow<'a, str>>,
+    key_id: Option<Text<'a>>,
     #[serde(borrow)]
     pub(crate) region: Option<Cow<'a, str>>,
     #[serde(borrow)]
@@ -183,7 +204,7 @@ pub(crate) struct RawMeridian<'a> {
     chain: RawChain<'a>,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 struct RawChain<'a> {
     sequence: u64,
     #[serde(borrow)]
@@ -199,6 +220,55 @@ impl<'a> RawEvent<'a> {
     /// The same for a line that is known to be UTF-8, which saves a check for each member.
     pub(crate) fn parse_text(line: &'a str) -> Option<Self> {
         serde_json::from_str(line).ok()
+    }
+
+    /// Returns what [`Self::parse`] gives for the record of a request, if none of its values was cut. It has no place in
+    /// the chain yet.
+    pub(crate) fn of_request(call: &'a Envelope<'a>, region: &'a RegionName) -> Option<Self> {
+        let names = call.identity.names();
+        let role = |role: &RoleIdentity<'a>| RawRole {
+            arn: Some(role.role_arn.into()),
+            user_name: Some(role.role_name.into()),
+        };
+        let identity = RawIdentity {
+            arn: names.arn.map(Text::from),
+            principal_id: names.principal_id.map(Text::from),
+            access_key_id: names.access_key_id.map(Text::from),
+            user_name: names.user_name.map(Text::from),
+            invoked_by: names.invoked_by.map(Text::from),
+            session_context: names.session.map(|session| RawSession { role: Some(role(session)) }),
+        };
+
+        let id = |id: Uuid| Cow::Owned(id.hyphenated().encode_lower(&mut Uuid::encode_buffer()).to_owned());
+        let meridian = RawMeridian {
+            time_millis: call.time.millis(),
+            control_log_index: call.control_log_index,
+            chain: RawChain::default(),
+        };
+        Some(Self {
+            identity,
+            source: call.source.as_str().into(),
+            name: call.name.into(),
+            region: region.as_str().into(),
+            source_address: call.source_address.into(),
+            error_code: call.error.map(|(code, _)| code.into()),
+            parameters: Some(RawParameters::deserialize(call.parameters).ok()?),
+            additional: Some(RawAdditional::deserialize(call.additional).ok()?),
+            request_id: call.request_id.map(id).map(Text),
+            event_id: id(call.event_id),
+            resources: call.resources.iter().map(|resource| RawResource { arn: resource.arn.into() }).collect(),
+            recipient: call.recipient.as_ref().map(|account| account.as_str().into()),
+            details: None,
+            meridian,
+        })
+    }
+
+    /// Returns the request for the figures of its keys, if it is a successful one to KMS.
+    pub(crate) fn key_request(&self) -> Option<KeyRequest> {
+        if self.source != EventSource::Kms.as_str() || self.error_code.is_some() || self.resources.is_empty() {
+            return None;
+        }
+        Some(KeyRequest::new(self.time(), &self.name, self.resources.iter().map(|resource| &*resource.arn)))
     }
 
     pub(crate) fn has_failed_over(&self) -> bool {
@@ -273,7 +343,7 @@ impl<'a> RawEvent<'a> {
     pub(crate) fn to_event(&self) -> Option<Event> {
         let identity = &self.identity;
         let principal = [&identity.arn, &identity.invoked_by, &identity.principal_id].into_iter().flatten();
-        let text = |text: &Option<Cow<'_, str>>| text.as_deref().map(str::to_owned);
+        let text = |text: &Option<Text<'_>>| text.as_deref().map(str::to_owned);
         Some(Event {
             time: self.time(),
             region: self.region.to_string(),

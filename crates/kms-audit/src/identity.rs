@@ -86,7 +86,52 @@ pub struct RoleIdentity<'a> {
     pub session_created_at: Timestamp,
 }
 
+/// The members of `userIdentity` that readers use. A record lacks those that are `None`.
+#[derive(Debug, Default)]
+pub(crate) struct Names<'a> {
+    pub(crate) arn: Option<&'a str>,
+    pub(crate) principal_id: Option<&'a str>,
+    pub(crate) access_key_id: Option<&'a str>,
+    pub(crate) user_name: Option<&'a str>,
+    pub(crate) identity_provider: Option<&'a str>,
+    pub(crate) invoked_by: Option<&'a str>,
+    pub(crate) session: Option<&'a RoleIdentity<'a>>,
+}
+
 impl Identity<'_> {
+    /// Returns the names that [`Self::write`] writes.
+    pub(crate) fn names(&self) -> Names<'_> {
+        let none = Names::default();
+        match self {
+            Self::Root { arn, account, access_key_id } => {
+                Names { arn: Some(arn), principal_id: Some(account.as_str()), access_key_id: *access_key_id, ..none }
+            }
+            Self::User(user) => Names {
+                arn: Some(user.arn),
+                principal_id: Some(user.principal_id),
+                access_key_id: user.access_key_id,
+                user_name: Some(user.user_name),
+                ..none
+            },
+            Self::AssumedRole(role) => Names {
+                arn: Some(role.arn),
+                principal_id: Some(role.principal_id),
+                access_key_id: role.access_key_id,
+                session: Some(role),
+                ..none
+            },
+            Self::WebIdentity { provider, principal_id, subject } => Names {
+                principal_id: Some(principal_id),
+                user_name: Some(subject),
+                identity_provider: Some(provider),
+                ..none
+            },
+            Self::Operator { name, .. } => Names { principal_id: Some(name), ..none },
+            Self::Service { invoked_by, .. } => Names { invoked_by: Some(invoked_by), ..none },
+            Self::Unknown { access_key_id } => Names { principal_id: Some(""), access_key_id: *access_key_id, ..none },
+        }
+    }
+
     /// Writes the member `userIdentity`.
     pub(crate) fn write(&self, line: &mut JsonLine) {
         line.open("userIdentity");

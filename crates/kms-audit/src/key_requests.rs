@@ -1,23 +1,48 @@
-//! Reads which requests succeeded with which keys, from a position in the log on.
+//! Which requests succeeded with which keys. The writer counts them; the files are read only for what it has not counted,
+//! such as the requests before a crash.
 
+use crate::event::RawEvent;
 use crate::log_files::{LineKind, Lines, LogFiles, unless_missing};
-use crate::{Cursor, EventSource};
+use crate::{Cursor, Day};
 use kms_types::Timestamp;
-use memchr::memmem::Finder;
+use smol_str::SmolStr;
+use std::collections::HashMap;
 use std::io;
 
-/// The bytes between the values of `eventSource` and `eventName`.
-const NAME: &[u8] = br#"","eventName":""#;
+const MINUTE_MILLIS: u64 = 60_000;
+/// Most different requests that are counted in memory. If nobody takes them in time, the files are read instead.
+const DIFFERENT_MAX: usize = 100_000;
 
-/// A successful request to KMS.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyRequest<'a> {
-    /// When it was answered.
-    pub time: Timestamp,
-    /// `eventName`.
-    pub operation: &'a str,
-    /// ARNs of the keys and aliases of the request.
-    pub resources: Vec<&'a str>,
+/// A successful request to KMS. Those of one minute with the same operation and keys are equal.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyRequest {
+    minute: u64,
+    operation: SmolStr,
+    resources: Vec<SmolStr>,
+}
+
+impl KeyRequest {
+    pub(crate) fn new<'a>(time: Timestamp, operation: &str, resources: impl Iterator<Item = &'a str>) -> Self {
+        let resources = resources.map(SmolStr::new).collect();
+        Self { minute: time.millis() / MINUTE_MILLIS, operation: operation.into(), resources }
+    }
+
+    /// Returns the start of the minute in which it was answered.
+    #[must_use]
+    pub const fn minute(&self) -> Timestamp {
+        Timestamp::from_millis(self.minute * MINUTE_MILLIS)
+    }
+
+    /// Returns its `eventName`.
+    #[must_use]
+    pub fn operation(&self) -> &str {
+        &self.operation
+    }
+
+    /// Returns the ARNs of its keys and aliases.
+    pub fn resources(&self) -> impl Iterator<Item = &str> {
+        self.resources.iter().map(SmolStr::as_str)
+    }
 }
 
 /// Where reading ended.
@@ -25,28 +50,87 @@ pub struct KeyRequest<'a> {
 pub enum ReadTo {
     /// The limit of lines was reached.
     Limit(Cursor),
-    /// The end of the log. `None` if it has no complete line.
-    End(Option<Cursor>),
+    /// The end of the log.
+    End(Cursor),
     /// The log does not reach the position, so it is not the one that was read before.
     OtherLog,
 }
 
-/// Passes the successful requests to KMS after a position to `see`, until `lines_max` lines are read or the log ends.
-/// Without a position, starts with the oldest day. Skips lines that are no records, pieces that were removed, and the
-/// rest of a piece whose compressed file is damaged.
+/// The requests that the writer has made durable since they were last taken.
+#[derive(Debug)]
+pub(crate) struct RecentRequests {
+    /// Where they begin; `None` if some are missing.
+    from: Option<Cursor>,
+    to: Cursor,
+    counts: HashMap<KeyRequest, u64>,
+}
+
+impl Default for RecentRequests {
+    fn default() -> Self {
+        Self { from: None, to: Cursor { day: Day::of(Timestamp::default()), offset: 0 }, counts: HashMap::new() }
+    }
+}
+
+impl RecentRequests {
+    pub(crate) fn count(&mut self, request: &KeyRequest) {
+        if self.from.is_none() {
+            return;
+        }
+
+        if let Some(count) = self.counts.get_mut(request) {
+            *count += 1;
+        } else if self.counts.len() < DIFFERENT_MAX {
+            self.counts.insert(request.clone(), 1);
+        } else {
+            *self = Self { to: self.to, ..Self::default() };
+        }
+    }
+
+    /// Stores the position after the last durable record.
+    pub(crate) const fn end_at(&mut self, end: Cursor) {
+        self.to = end;
+    }
+
+    /// Returns the requests, and counts again from their end.
+    pub(crate) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self { from: Some(self.to), to: self.to, counts: HashMap::new() })
+    }
+
+    /// Passes the requests from a position to the end of these to `see`. Reads the files unless these begin there.
+    pub(crate) fn pass_on(
+        self,
+        files: impl FnOnce() -> io::Result<LogFiles>,
+        from: Option<Cursor>,
+        lines_max: usize,
+        mut see: impl FnMut(&KeyRequest, u64),
+    ) -> io::Result<ReadTo> {
+        if from.is_none() || from != self.from {
+            return read_key_requests(&files()?, from, self.to, lines_max, |request| see(request, 1));
+        }
+
+        self.counts.iter().for_each(|(request, count)| see(request, *count));
+        Ok(ReadTo::End(self.to))
+    }
+}
+
+/// Passes the successful requests with keys between two positions to `see`, until `lines_max` lines are read. Without
+/// `from`, starts with the oldest day. Skips lines that are no records, pieces that were removed, and the rest of a piece
+/// whose compressed file is damaged.
 ///
 /// # Errors
 /// When a file cannot be read.
-pub fn key_requests(
+pub fn read_key_requests(
     files: &LogFiles,
     from: Option<Cursor>,
+    to: Cursor,
     lines_max: usize,
-    mut see: impl FnMut(KeyRequest<'_>),
+    mut see: impl FnMut(&KeyRequest),
 ) -> io::Result<ReadTo> {
-    if from.is_some_and(|from| files.pieces().last().is_none_or(|last| last.day < from.day)) {
+    if from.is_some_and(|from| from > to) {
         return Ok(ReadTo::OtherLog);
     }
-    let (mut cursor, mut read, members) = (from, 0, Members::new());
+
+    let (mut cursor, mut read) = (from, 0);
     for &piece in from.map_or(files.pieces(), |from| files.pieces_from(from)) {
         let day = piece.day;
         let offset = from.filter(|from| from.day == day).map_or(0, |from| from.offset);
@@ -54,10 +138,11 @@ pub fn key_requests(
         if content.end()? < offset {
             return Ok(ReadTo::OtherLog);
         }
+
         let mut lines = Lines::new(content, offset);
         while let Some(Some(line)) = files.unless_damaged(day, lines.next_line())? {
-            // Its rest is still being written.
-            if line.kind == LineKind::Unfinished {
+            let line_end = Cursor { day, offset: line.end };
+            if line.kind == LineKind::Unfinished || line_end > to {
                 break;
             }
             if read == lines_max
@@ -65,116 +150,31 @@ pub fn key_requests(
             {
                 return Ok(ReadTo::Limit(cursor));
             }
+
             read += 1;
-            cursor = Some(Cursor { day, offset: line.end });
-            if let Some(request) = members.successful(line.bytes) {
-                see(request);
+            cursor = Some(line_end);
+            if let Some(request) = RawEvent::parse(line.bytes).and_then(|event| event.key_request()) {
+                see(&request);
             }
         }
     }
-    Ok(ReadTo::End(cursor))
-}
-
-/// Finds members of a record by their names. Every record is read here, and a JSON parser takes longer than the
-/// encryption that the record describes.
-///
-/// Records are canonical JSON: the order of members is fixed, and quotes in texts are escaped. Callers choose names only
-/// inside the parameters and the response, so only the parts before and after those are searched. The values that are
-/// read need no escapes.
-struct Members {
-    source: Finder<'static>,
-    error: Finder<'static>,
-    parameters: Finder<'static>,
-    event_id: Finder<'static>,
-    arn: Finder<'static>,
-    time: Finder<'static>,
-}
-
-impl Members {
-    fn new() -> Self {
-        Self {
-            source: Finder::new(r#","eventSource":""#),
-            error: Finder::new(r#","errorCode":""#),
-            parameters: Finder::new(r#","requestParameters":"#),
-            event_id: Finder::new(r#","eventID":""#),
-            arn: Finder::new(r#","ARN":""#),
-            time: Finder::new(r#","timeMillis":"#),
-        }
-    }
-
-    /// Returns the record in a line if it is of a successful request to KMS.
-    fn successful<'a>(&self, line: &'a [u8]) -> Option<KeyRequest<'a>> {
-        let from_source = line.get(self.source.find(line)? + self.source.needle().len()..)?;
-        let from_name = from_source.strip_prefix(EventSource::Kms.as_str().as_bytes())?.strip_prefix(NAME)?;
-        let (before, rest) = from_name.split_at_checked(self.parameters.find(from_name)?)?;
-        if self.error.find(before).is_some() {
-            return None;
-        }
-        let after = rest.get(self.event_id.find_iter(rest).last()?..)?;
-        Some(KeyRequest {
-            time: Timestamp::from_millis(values(&self.time, after).next()?.parse().ok()?),
-            operation: value(before)?,
-            resources: values(&self.arn, after).collect(),
-        })
-    }
-}
-
-/// Returns the word or number after each occurrence of a name.
-fn values<'a>(name: &Finder<'_>, part: &'a [u8]) -> impl Iterator<Item = &'a str> {
-    name.find_iter(part).filter_map(move |at| value(part.get(at + name.needle().len()..)?))
-}
-
-/// Returns the word or number at the start of a part.
-fn value(part: &[u8]) -> Option<&str> {
-    str::from_utf8(part.get(..memchr::memchr2(b'"', b',', part)?)?).ok()
+    Ok(ReadTo::End(to))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ApiCall, Elements, Identity, Member, Operation, Outcome, RequestOrigin, Resource, Uuid};
-    use kms_types::{AccountId, RegionName};
-    use proptest::prelude::*;
 
-    const TIME: Timestamp = Timestamp::from_millis(1_800_000_000_000);
-    /// The searched names, alone and in what looks like JSON.
-    const CALLERS_TEXT: &str =
-        r#"(",")?(eventSource|eventName|errorCode|requestParameters|eventID|ARN|timeMillis)(":"?)?[,\\]?"#;
-
-    fn line(texts: &[String], outcome: Outcome<'_>) -> String {
-        let pairs = texts.iter().map(|text| (text.as_str(), text.as_str()));
-        let context = Elements::new().pairs(Member::ENCRYPTION_CONTEXT, pairs);
-        let account = AccountId::parse("111122223333").unwrap();
-        let call = ApiCall {
-            event_id: Uuid::nil(),
-            request_id: Uuid::nil(),
-            time: TIME,
-            operation: Operation { source: EventSource::Kms, name: "ReEncrypt".into(), read_only: true },
-            identity: Identity::Unknown { access_key_id: Some(&texts[0]) },
-            origin: RequestOrigin { address: "127.0.0.1", user_agent: &texts[1], tls: None },
-            outcome,
-            parameters: &context,
-            response: &context,
-            additional: &Elements::new(),
-            resources: &["first", "second"].map(|arn| Resource { arn, account }),
-            recipient: None,
-            decision: None,
-            control_log_index: Some(1),
-        };
-        String::from_utf8(call.record(&RegionName::parse("eu-west-1").unwrap()).body().to_vec()).unwrap()
-    }
-
-    proptest! {
-        #[test]
-        fn no_text_of_a_caller_changes_what_is_counted(texts in prop::collection::vec(CALLERS_TEXT, 2..12), cut in 0..2_000_usize) {
-            let members = Members::new();
-            let done = line(&texts, Outcome::Success);
-            let expected = KeyRequest { time: TIME, operation: "ReEncrypt", resources: vec!["first", "second"] };
-            prop_assert_eq!(members.successful(done.as_bytes()), Some(expected.clone()));
-            let torn = members.successful(&done.as_bytes()[..cut.min(done.len())]);
-            prop_assert!(torn.is_none_or(|found| found == expected));
-            let refused = line(&texts, Outcome::Failure { code: "AccessDeniedException", message: &texts[0] });
-            prop_assert_eq!(members.successful(refused.as_bytes()), None);
+    #[test]
+    fn too_many_different_requests_free_the_memory_and_are_read_from_the_files() {
+        let mut recent = RecentRequests::default();
+        let from = Some(recent.take().to);
+        for minute in 0..=DIFFERENT_MAX as u64 {
+            recent.count(&KeyRequest { minute, operation: "Encrypt".into(), resources: Vec::new() });
         }
+        assert!(recent.counts.is_empty());
+
+        let passed = recent.take().pass_on(|| Err(io::Error::other("the files")), from, 1, |_, _| ());
+        assert_eq!(passed.unwrap_err().to_string(), "the files");
     }
 }

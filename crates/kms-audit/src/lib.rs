@@ -25,6 +25,7 @@ mod elements;
 mod event;
 mod event_id;
 mod excerpt;
+mod fields;
 mod follower;
 mod gap;
 mod history;
@@ -70,7 +71,7 @@ pub use follower::{Followed, Follower};
 pub use gap::Gap;
 pub use history::{AttributeKey, HistoryPage, HistoryQuery, LookupAttribute, PastEvent, look_up};
 pub use identity::{Identity, RoleIdentity, UserIdentity};
-pub use key_requests::{KeyRequest, ReadTo, key_requests};
+pub use key_requests::{KeyRequest, ReadTo, read_key_requests};
 pub use log_files::{DamagedDays, LogFiles, Piece, Run, is_verified_file, reserve_file};
 pub use member::Member;
 pub use mirror::{

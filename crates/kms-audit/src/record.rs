@@ -6,6 +6,7 @@
 
 use crate::calendar::{Day, event_time};
 use crate::event::RawEvent;
+use crate::fields::Fields;
 use crate::json::JsonLine;
 use crate::{CHAIN_BYTES_MAX, Decision, Elements, EventSource, Identity, Uuid};
 use kms_types::{AccountId, RegionName, Timestamp};
@@ -37,6 +38,8 @@ pub struct Record {
     read_only: bool,
     /// The line up to the end of the last member before `meridian.chain`.
     body: Vec<u8>,
+    /// `None` for the rare records that only their line describes exactly: events, drafts, and those with cut values.
+    fields: Option<Box<Fields>>,
 }
 
 impl Record {
@@ -69,6 +72,11 @@ impl Record {
         &self.body
     }
 
+    /// Returns its fields, if they are known without parsing.
+    pub(crate) fn fields(&self) -> Option<&Fields> {
+        self.fields.as_deref()
+    }
+
     /// Returns the record of a change from a stored [`Self::body`]; `None` if the bytes are not the record with this ID.
     ///
     /// The record gets the time `now`, because searches expect a log in the order of time. Its former time becomes
@@ -94,7 +102,7 @@ impl Record {
         let body = format!(
             r#"{identity}{EVENT_TIME}{time}"{request}{TIME_MILLIS}{millis},"requestTimeMillis":{former_millis_and_rest}"#
         );
-        Some(Self { time: now, event_id, read_only: false, body: body.into_bytes() })
+        Some(Self { time: now, event_id, read_only: false, body: body.into_bytes(), fields: None })
     }
 
     /// Returns the record that the Region `from` has written for the log of `region`, as [`Self::late`] does. Returns `None`
@@ -185,7 +193,10 @@ impl Envelope<'_> {
         self.write_request(&mut line);
         self.write_context(&mut line, details);
         self.write_ours(&mut line, ours);
-        Record { time: self.time, event_id: self.event_id, read_only: self.read_only, body: line.into_bytes() }
+
+        let is_as_given = self.event_type == EventType::ApiCall && line.cut_values() == 0;
+        let fields = if is_as_given { Fields::of_request(self, region).map(Box::new) } else { None };
+        Record { time: self.time, event_id: self.event_id, read_only: self.read_only, body: line.into_bytes(), fields }
     }
 
     fn write_event(&self, line: &mut JsonLine, region: &RegionName) {

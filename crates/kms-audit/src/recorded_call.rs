@@ -3,7 +3,8 @@
 mod members;
 
 use crate::EventSource;
-use kms_types::{KeyArn, KeyMaterialId, KeyRef, KmsOperation, Timestamp};
+use crate::record::Envelope;
+use kms_types::{KeyArn, KeyMaterialId, KeyRef, KmsOperation, RegionName, Timestamp};
 use members::{Members, Outline};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
@@ -105,35 +106,49 @@ impl ReadLine {
     pub fn parse(line: &str) -> (Self, Option<Timestamp>) {
         let (mut members, is_whole) = match serde_json::from_str::<Box<Members>>(line) {
             Ok(members) => (members, true),
-            Err(_other_types) => match serde_json::from_str(line) {
-                Ok(Outline { user_identity, event_source, event_name, user_agent, error_code, meridian }) => {
-                    let rest = Members::default();
-                    let members =
-                        Members { user_identity, event_source, event_name, user_agent, error_code, meridian, ..rest };
-                    (Box::new(members), false)
-                }
+            Err(_other_types) => match serde_json::from_str::<Outline>(line) {
+                Ok(outline) => (Box::new(outline.into()), false),
                 Err(_no_record) => return (Self::Missing(1), None),
             },
         };
 
         let time = Timestamp::from_millis(std::mem::take(&mut members.meridian.time_millis));
-        let read = match Self::of(RecordedCall(members)) {
-            Self::Use(call) if !is_whole && call.outcome() == CallOutcome::Served => Self::Missing(1),
-            Self::Use(_) | Self::Session(_) if !is_whole => Self::Other,
-            read => read,
-        };
-        (read, Some(time))
+        let call = RecordedCall(members);
+        (if is_whole { Self::of(call) } else { Self::of_outline(call) }, Some(time))
+    }
+
+    /// Returns what [`Self::parse`] gives for the record of a request, if none of its values was cut.
+    pub(crate) fn of_request(call: &Envelope<'_>, region: &RegionName) -> Self {
+        match Members::of(call, region) {
+            Some(members) => Self::of(RecordedCall(members)),
+            None => Self::of_outline(RecordedCall(Box::new(Outline::of(call).into()))),
+        }
     }
 
     /// Gives a renamed user its present ARN. `arns` has those by unique ID.
     pub fn rename_user(&mut self, arns: &BTreeMap<String, String>) {
-        let (arn, unique_id) = match self {
-            Self::Use(RecordedCall(members)) => (&mut members.user_identity.arn, &members.user_identity.principal_id),
-            Self::Regional(call) => (&mut call.principal, &call.user_id),
-            _ => return,
-        };
-        if let Some(present) = arns.get(unique_id) {
-            arn.clone_from(present);
+        match self {
+            Self::Use(RecordedCall(members)) => {
+                let identity = &mut members.user_identity;
+                if let Some(present) = arns.get(identity.principal_id.as_str()) {
+                    identity.arn = present.into();
+                }
+            }
+            Self::Regional(call) => {
+                if let Some(present) = arns.get(&call.user_id) {
+                    call.principal.clone_from(present);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Reads a call whose parameters are unknown, so that nobody can decide about it again.
+    fn of_outline(call: RecordedCall) -> Self {
+        match Self::of(call) {
+            Self::Use(call) if call.outcome() == CallOutcome::Served => Self::Missing(1),
+            Self::Use(_) | Self::Session(_) => Self::Other,
+            read => read,
         }
     }
 
@@ -177,8 +192,8 @@ impl RecordedCall {
             _ => None,
         };
         let principal = self.principal().to_owned();
-        let user_id = if self.session_began().is_none() { self.0.user_identity.principal_id } else { String::new() };
-        RegionalCall { principal, user_id, operation, key, user_agent: self.0.user_agent }
+        let user_id = if self.session_began().is_none() { self.caller().1.to_owned() } else { String::new() };
+        RegionalCall { principal, user_id, operation, key, user_agent: self.0.user_agent.into() }
     }
 
     /// Returns a line that [`ReadLine::parse`] reads as this call.
@@ -226,7 +241,7 @@ impl RecordedCall {
     #[must_use]
     pub fn principal(&self) -> &str {
         let identity = &self.0.user_identity;
-        identity.session_context.as_ref().map_or(&identity.arn, |session| &session.session_issuer.arn)
+        identity.session_context.as_ref().map_or(&identity.arn, |session| &session.session_issuer.arn).as_str()
     }
 
     /// Returns the ARN and the unique ID of the user or session.

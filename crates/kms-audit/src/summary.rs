@@ -21,7 +21,7 @@ mod building;
 mod calls;
 mod terms;
 
-pub(crate) use building::{Fingerprint, Summariser, SummaryFile};
+pub(crate) use building::{Fingerprint, Summariser, SummaryFile, WrittenSummary};
 pub use calls::CallGroup;
 pub(crate) use calls::Calls;
 pub(crate) use terms::{Question, Term};

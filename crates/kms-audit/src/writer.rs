@@ -2,6 +2,7 @@
 //! is on stable storage. Records that arrive during a sync share the next one.
 
 mod closed_pieces;
+mod derived;
 mod engine;
 mod error;
 mod gathering;
@@ -23,7 +24,7 @@ pub use removal::{Archive, BeforeRemoval};
 pub use shared::{LogState, WriterStatus};
 pub use taken::TakenFiles;
 
-use crate::{Head, LogName, Record, Retention};
+use crate::{Cursor, Head, KeyRequest, LogFiles, LogName, ReadTo, Record, Retention};
 use closed_pieces::ClosedPieces;
 use engine::Engine;
 use shared::Shared;
@@ -219,6 +220,22 @@ impl AuditLog {
     #[must_use]
     pub fn status(&self) -> WriterStatus {
         self.shared.status()
+    }
+
+    /// Passes the successful requests with keys after a position to `see`, with their numbers. If the last call has ended at
+    /// that position, they come from memory. Otherwise [`crate::read_key_requests`] reads at most `lines_max` lines of `files`.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn key_requests(
+        &self,
+        files: impl FnOnce() -> io::Result<LogFiles>,
+        from: Option<Cursor>,
+        lines_max: usize,
+        see: impl FnMut(&KeyRequest, u64),
+    ) -> io::Result<ReadTo> {
+        let recent = self.shared.recent_requests().take();
+        recent.pass_on(files, from, lines_max, see)
     }
 
     /// Writes the waiting records, stores that the log ended normally, and ends the thread.

@@ -37,9 +37,9 @@ pub(crate) fn minute_of(time: Timestamp) -> u32 {
 pub struct Batch(BTreeMap<u32, BTreeMap<(AccountId, KeyId, Operation), u64>>);
 
 impl Batch {
-    /// Counts a successful request with a key.
-    pub fn count(&mut self, time: Timestamp, account: AccountId, key: KeyId, operation: Operation) {
-        *self.0.entry(minute_of(time)).or_default().entry((account, key, operation)).or_default() += 1;
+    /// Counts successful requests with a key.
+    pub fn count(&mut self, time: Timestamp, account: AccountId, key: KeyId, operation: Operation, requests: u64) {
+        *self.0.entry(minute_of(time)).or_default().entry((account, key, operation)).or_default() += requests;
     }
 }
 

@@ -3,8 +3,8 @@
 use crate::audit_log::{self, DAY_FILE, DAY_START};
 use crate::vectors;
 use kms_audit::{
-    Event, Filter, Found, HistoryQuery, MemoryVolume, PageBounds, ReadLine, Search, SignedArchiveNote,
-    SignedCheckpoint, key_requests, look_up, tail,
+    Cursor, Day, Event, Filter, Found, HistoryQuery, MemoryVolume, PageBounds, ReadLine, Search, SignedArchiveNote,
+    SignedCheckpoint, look_up, read_key_requests, tail,
 };
 use kms_types::Timestamp;
 use std::sync::LazyLock;
@@ -45,7 +45,7 @@ pub fn check(input: &[u8]) -> bool {
         Search::new(files.clone(), Filter::default()).collect::<Result<Vec<Found>, _>>(),
         tail(&files, &Filter::default(), 3),
         look_up(&files, &query, &|| true),
-        key_requests(&files, None, usize::MAX, |_| {}),
+        read_key_requests(&files, None, Cursor { day: Day::of(DAY_START), offset: u64::MAX }, usize::MAX, |_| {}),
     );
     let (Ok(report), Ok(found), Ok(last), Ok(_), Ok(_)) = read else {
         assert!(is_compressed, "a plain file can always be read");

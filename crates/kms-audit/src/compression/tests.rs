@@ -34,7 +34,7 @@ fn files(volume: &MemoryVolume) -> LogFiles {
 }
 
 fn compress(volume: &MemoryVolume) -> Result<(), NotCompressed> {
-    ClosedPiece { files: &files(volume), piece: day().into(), continues: &|| true }.compress()
+    ClosedPiece { files: &files(volume), piece: day().into(), written: None, continues: &|| true }.compress()
 }
 
 /// Returns the day as readers see it.
@@ -132,7 +132,7 @@ fn a_writer_that_ends_does_not_wait_for_the_rest_of_a_piece() {
     for calls in 0..10 {
         let left = AtomicU32::new(calls);
         let continues = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
-        let closed = ClosedPiece { files: &files(&volume), piece: day().into(), continues: &continues };
+        let closed = ClosedPiece { files: &files(&volume), piece: day().into(), written: None, continues: &continues };
         let error = closed.compress().unwrap_err();
         assert!(matches!(error, NotCompressed::Stopped), "{error}");
         assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text.clone()));

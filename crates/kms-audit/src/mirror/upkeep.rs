@@ -109,7 +109,7 @@ impl MirrorUpkeep {
                     was_early |= is_due && !is_old;
                 }
 
-                let closed = ClosedPiece { files, piece, continues };
+                let closed = ClosedPiece { files, piece, written: None, continues };
                 let outcome = if is_due {
                     closed.compress()
                 } else if !files.has_summary(piece) {
@@ -199,7 +199,7 @@ impl MirrorUpkeep {
             destination = Destination::Archive(ArchivePlace { to, place, keys: &keys });
             for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
                 // A piece that cannot be compressed is archived as it is.
-                ClosedPiece { files, piece, continues }.compress().unwrap_or_default();
+                ClosedPiece { files, piece, written: None, continues }.compress().unwrap_or_default();
             }
         }
 

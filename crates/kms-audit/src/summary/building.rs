@@ -1,11 +1,12 @@
-//! Builds the summary of a piece from its lines: into a file, or into a fingerprint for verification.
+//! Builds the summary of a piece from the fields of its records: in memory while the piece is written, into a file, or
+//! into a fingerprint for verification.
 
 use super::calls::Grouping;
 use super::{Calls, HEADER_BYTES, Header, Term, Times, Version, bloom};
-use crate::VolumeFile;
-use crate::event::RawEvent;
+use crate::fields::Fields;
 use crate::log_files::{BLOCK, block_of, length};
 use crate::volume::Appender;
+use crate::{Head, VolumeFile};
 use sha2::{Digest as _, Sha256};
 use std::io::{self, Write};
 
@@ -41,16 +42,25 @@ impl<W: Write> Summariser<W> {
         }
     }
 
-    /// Adds the next line, without its end.
-    pub(crate) fn add(&mut self, line: &[u8]) -> io::Result<()> {
+    /// Returns the bytes of the lines so far.
+    pub(crate) const fn piece_length(&self) -> u64 {
+        self.piece_length
+    }
+
+    /// Parses and adds the next line, without its end.
+    pub(crate) fn add_line(&mut self, line: &[u8]) -> io::Result<()> {
+        self.add(line, Fields::parse(line).as_ref())
+    }
+
+    /// Adds the next line, without its end. It has no fields if it is not a record.
+    pub(crate) fn add(&mut self, line: &[u8], fields: Option<&Fields>) -> io::Result<()> {
         self.end_blocks_before(block_of(self.piece_length))?;
         self.piece_length += length(line.len()) + 1;
 
-        let text = str::from_utf8(line).unwrap_or_default();
-        if let Some(event) = RawEvent::parse_text(text) {
-            event.add_terms(&mut self.terms);
-            self.times.include(Times::of(event.time()));
-            self.calls.add(text, event.time());
+        if let Some(fields) = fields {
+            self.terms.extend(&fields.terms);
+            self.times.include(Times::of(fields.time));
+            self.calls.add(&fields.call, line, fields.time);
         } else {
             self.times = Times::ANY;
             self.calls.give_up();
@@ -96,19 +106,54 @@ impl<'a> SummaryFile<'a> {
 
     /// Writes the rest of the summary, and syncs its file.
     pub(crate) fn finish(self) -> io::Result<()> {
-        let (entries, mut header, calls) = self.end()?;
-        let mut out = entries.finish()?;
-
-        if let Some(calls) = calls {
-            header.calls_at = out.end;
-            let mut calls_frame = frame(out)?;
-            calls.write(&mut calls_frame)?;
-            out = calls_frame.finish()?;
-        }
-
-        out.file.write_at(&header.to_bytes(), 0)?;
-        out.file.sync()
+        let (entries, header, calls) = self.end()?;
+        finish_file(entries, header, calls.as_ref())
     }
+}
+
+impl Summariser<Vec<u8>> {
+    /// Ends the summary of a piece whose last record is `last`.
+    pub(crate) fn close(self, last: Head) -> io::Result<WrittenSummary> {
+        let (entries, header, calls) = self.end()?;
+        Ok(WrittenSummary { entries, header, calls, last })
+    }
+}
+
+/// The summary of the records that the writer has put into a closed piece.
+#[derive(Debug)]
+pub(crate) struct WrittenSummary {
+    entries: Vec<u8>,
+    header: Header,
+    calls: Option<Calls>,
+    last: Head,
+}
+
+impl WrittenSummary {
+    /// Returns whether a file with an unbroken chain, this length and this last record has exactly these records.
+    pub(crate) fn is_of(&self, piece_length: u64, last: Option<Head>) -> bool {
+        self.header.piece_length == piece_length && Some(self.last) == last
+    }
+
+    /// Writes the summary into an empty file, and syncs it.
+    pub(crate) fn store(&self, file: &mut dyn VolumeFile) -> io::Result<()> {
+        let mut entries = frame(Appender { file, end: HEADER_BYTES as u64 })?;
+        entries.write_all(&self.entries)?;
+        finish_file(entries, self.header, self.calls.as_ref())
+    }
+}
+
+fn finish_file(entries: zstd::Encoder<'_, Appender<'_>>, mut header: Header, calls: Option<&Calls>) -> io::Result<()> {
+    let mut out = entries.finish()?;
+
+    if let Some(calls) = calls {
+        header.calls_at = out.end;
+        let mut calls_frame = frame(out)?;
+        calls.write(&mut calls_frame)?;
+        out = calls_frame.finish()?;
+    }
+
+    out.file.write_at(&header.to_bytes(), 0)?;
+    out.file.sync()
 }
 
 fn frame(out: Appender<'_>) -> io::Result<zstd::Encoder<'static, Appender<'_>>> {

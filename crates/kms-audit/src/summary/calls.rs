@@ -9,6 +9,7 @@
 use super::Version;
 use crate::{CallOutcome, ReadLine, RecordedCall, RegionalCall};
 use kms_types::{KmsOperation, Timestamp};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Read, Write};
 
@@ -98,13 +99,14 @@ impl Grouping {
         Self { version, ..Self::default() }
     }
 
-    pub(super) fn add(&mut self, line: &str, time: Timestamp) {
+    /// Adds a record, which is `line` and is read as `call`.
+    pub(super) fn add(&mut self, call: &ReadLine, line: &[u8], time: Timestamp) {
         if self.has_given_up {
             return;
         }
 
-        let read = meaning(line, self.version);
-        if let ReadLine::Use(call) = &read {
+        let read = meaning(call, self.version);
+        if let ReadLine::Use(call) = &*read {
             self.count_values(call);
         }
         self.records += 1;
@@ -121,20 +123,22 @@ impl Grouping {
     }
 
     /// Adds records to their group. `line` is one of them.
-    fn insert(&mut self, mut read: ReadLine, line: &str, records: CallGroup) {
-        if let ReadLine::Use(call) = &mut read {
+    fn insert(&mut self, mut read: Cow<'_, ReadLine>, line: &[u8], records: CallGroup) {
+        if !self.emptied.is_empty()
+            && let ReadLine::Use(call) = read.to_mut()
+        {
             call.keep_context(|name| !self.emptied.contains(name));
         }
-        if let Some(group) = self.indexes.get(&read).and_then(|index| self.groups.get_mut(*index)) {
+        if let Some(group) = self.indexes.get(&*read).and_then(|index| self.groups.get_mut(*index)) {
             return group.include(&records);
         }
 
-        let record = match &read {
+        let record = match &*read {
             ReadLine::Use(call) | ReadLine::Session(call) => call.to_line(),
-            _ => line.to_owned(),
+            _ => String::from_utf8_lossy(line).into_owned(),
         };
         self.bytes += record.len();
-        self.indexes.insert(read, self.groups.len());
+        self.indexes.insert(read.into_owned(), self.groups.len());
         self.groups.push(CallGroup { record, ..records });
     }
 
@@ -158,11 +162,13 @@ impl Grouping {
 
     /// Joins the groups that differed only in values that are emptied now.
     fn regroup(&mut self) {
-        self.indexes.clear();
-        for mut group in std::mem::take(&mut self.groups) {
+        let mut meanings: Vec<(ReadLine, usize)> = self.indexes.drain().collect();
+        meanings.sort_unstable_by_key(|(_, index)| *index);
+
+        for ((read, _), mut group) in meanings.into_iter().zip(std::mem::take(&mut self.groups)) {
             let line = std::mem::take(&mut group.record);
             // The bytes count again, which also bounds the work that a caller with many such names can cause.
-            self.insert(meaning(&line, self.version), &line, group);
+            self.insert(Cow::Owned(read), line.as_bytes(), group);
         }
     }
 
@@ -175,18 +181,22 @@ impl Grouping {
     }
 }
 
-/// Reads a line. A forecast ignores calls that have failed for another reason than access, so they share one group.
-fn meaning(line: &str, version: Version) -> ReadLine {
-    match ReadLine::parse(line).0 {
+/// Returns the group of a call. A forecast ignores calls that have failed for another reason than access, so they share one.
+fn meaning(read: &ReadLine, version: Version) -> Cow<'_, ReadLine> {
+    let shared = match read {
         ReadLine::Use(call) if call.outcome() == CallOutcome::Failed => ReadLine::Other,
         ReadLine::Regional(call) if version == Version::First && call.operation.is_read_only() => ReadLine::Other,
         // The first version has one group for all changes of a principal.
-        ReadLine::Regional(RegionalCall { principal, .. }) if version == Version::First => {
-            let (operation, user_id, user_agent) = (KmsOperation::CreateKey, String::new(), String::new());
-            ReadLine::Regional(RegionalCall { principal, user_id, operation, key: None, user_agent })
-        }
-        read => read,
-    }
+        ReadLine::Regional(call) if version == Version::First => ReadLine::Regional(RegionalCall {
+            principal: call.principal.clone(),
+            user_id: String::new(),
+            operation: KmsOperation::CreateKey,
+            key: None,
+            user_agent: String::new(),
+        }),
+        _ => return Cow::Borrowed(read),
+    };
+    Cow::Owned(shared)
 }
 
 #[cfg(test)]
@@ -199,7 +209,8 @@ mod tests {
             let mut grouping = Grouping::new(version);
             for operation in ["CreateGrant", "CreateKey", "ListAliases", "ListKeys"].repeat(4) {
                 let caller = r#""userIdentity":{"arn":"ada"},"eventSource":"kms.amazonaws.com""#;
-                grouping.add(&format!(r#"{{{caller},"eventName":"{operation}"}}"#), Timestamp::default());
+                let line = format!(r#"{{{caller},"eventName":"{operation}"}}"#);
+                grouping.add(&ReadLine::parse(&line).0, line.as_bytes(), Timestamp::default());
             }
             grouping.finish().unwrap().groups.iter().map(|group| group.calls).collect::<Vec<_>>()
         };

@@ -144,7 +144,7 @@ fn read(
         };
         let judged = Judged::of(&chain, &line);
         if let (Judged::Genuine(_), Some(rebuilt)) = (&judged, &mut rebuilt) {
-            rebuilt.add(line.bytes)?;
+            rebuilt.add_line(line.bytes)?;
         }
 
         batch.push((judged, (wanted.needs_line)(line.bytes).then(|| line.bytes.into())));

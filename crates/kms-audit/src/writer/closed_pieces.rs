@@ -4,8 +4,9 @@
 //! It has the normal priority. A plain piece takes fifteen times the space, so it must keep pace on a busy machine too.
 
 use crate::compression::{ClosedPiece, NotCompressed};
+use crate::summary::WrittenSummary;
 use crate::{LogFiles, LogName, Piece, Volume};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 /// Time after which failed work is tried again, and a deleted summary is noticed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Most summaries that wait in memory. If the thread is further behind, it parses the oldest pieces.
+const SUMMARIES_MAX: usize = 4;
 
 /// The pieces that are closed, as the writer reports them, and who works on them.
 #[derive(Debug, Default)]
@@ -29,6 +32,8 @@ struct State {
     open: Option<Piece>,
     /// Whether there may be new work since the thread last listed the files.
     has_news: bool,
+    /// The summaries that the writer has built, until the thread takes them.
+    summaries: BTreeMap<Piece, WrittenSummary>,
     /// The piece on which the thread works.
     in_work: Option<Piece>,
     /// The thread leaves the pieces up to this one alone, because they are being removed.
@@ -55,6 +60,15 @@ impl Closing {
     /// Reports the piece that is written from now on.
     pub(super) fn opened(&self, piece: Piece) {
         self.change(|state| state.open = Some(piece));
+    }
+
+    /// Keeps the summary of a piece that is about to count as closed.
+    pub(super) fn keep_summary(&self, piece: Piece, summary: WrittenSummary) {
+        let mut state = self.lock();
+        state.summaries.insert(piece, summary);
+        if state.summaries.len() > SUMMARIES_MAX {
+            state.summaries.pop_first();
+        }
     }
 
     /// Returns the piece that is being written; `None` before the first record.
@@ -221,13 +235,16 @@ impl Worker {
             return;
         }
 
-        let outcome = self.closing.work_on(piece, || work(ClosedPiece { files, piece, continues: &continues }));
+        let outcome = self.closing.work_on(piece, || {
+            let written = self.closing.lock().summaries.remove(&piece);
+            work(ClosedPiece { files, piece, written: written.as_ref(), continues: &continues })
+        });
         let Some(Err(error)) = outcome else { return };
         match &error {
             NotCompressed::Stopped => return,
             // It was archived or has expired since the files were listed.
             NotCompressed::Io(error) if error.kind() == io::ErrorKind::NotFound => return,
-            NotCompressed::Io(_) | NotCompressed::Findings(_) => {}
+            NotCompressed::Io(_) | NotCompressed::Findings(_) | NotCompressed::Replaced => {}
         }
 
         if error.is_damage() {

@@ -3,6 +3,7 @@
 //! A record is acknowledged only after the sync that covers it. After a failure the writer refuses records, removes
 //! unsynced bytes, and tries again until it can write a record of the failure.
 
+use super::derived::Derived;
 use super::head_note::{HeadFile, HeadNote, Unrecorded};
 use super::journal::Journal;
 use super::opening::Opened;
@@ -10,7 +11,8 @@ use super::piece_file::{PieceFile, Taken};
 use super::reserve::Reserve;
 use super::trouble::{Trouble, TroubleKind};
 use super::{AuditError, Pending, Priority, Receipt, Shared, Unrecordable, WriterOptions, WriterPorts};
-use crate::{Chain, Day, Gap, Head, LogEvent, Piece, Record, Retention, ServiceEvent, ServiceRecord, Started};
+use crate::log_files::length;
+use crate::{Chain, Cursor, Day, Gap, Head, LogEvent, Piece, Record, Retention, ServiceEvent, ServiceRecord, Started};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -47,6 +49,7 @@ pub(super) struct Engine {
     started: Option<Started>,
     /// The report of a file that was taken, until it is written.
     fault: Option<String>,
+    derived: Derived,
     shared: Arc<Shared>,
     buffer: Vec<u8>,
 }
@@ -77,9 +80,11 @@ impl Engine {
             unrecorded: opened.unrecorded,
             started: Some(opened.started),
             fault: None,
+            derived: Derived::new(Arc::clone(&shared)),
             shared,
             buffer: Vec::new(),
         };
+        engine.shared.recent_requests().end_at(engine.end());
         engine.choose_piece_bytes();
         if let Err(error) = engine.catch_up() {
             engine.fail(&error);
@@ -151,9 +156,12 @@ impl Engine {
         }
         let mut head = self.head;
         let mut heads = Vec::new();
+        let mut lines = Vec::new();
         for record in records {
+            let start = self.buffer.len();
             head = self.chain.seal(&head, day, record.body(), &mut self.buffer);
             heads.push(head);
+            lines.push((record, start..self.buffer.len() - 1));
         }
         let file = self.file.as_mut().ok_or(io::ErrorKind::NotFound)?;
         match file.append(&self.buffer, &mut self.journal) {
@@ -172,6 +180,12 @@ impl Engine {
         }
         self.head = head;
         self.missing_line_end = false;
+
+        let end = self.end();
+        let length_before = (end.offset - self.piece.start).saturating_sub(length(self.buffer.len()));
+        let lines = lines.into_iter().map(|(record, line)| (record, self.buffer.get(line).unwrap_or_default()));
+        self.derived.add(lines, length_before, end);
+
         // After an error the next record tries again.
         self.report_open_piece().unwrap_or_default();
         Ok(heads)
@@ -210,7 +224,10 @@ impl Engine {
         }
 
         let next = self.file.as_ref().map_or(self.piece, PieceFile::next_piece).max(day.into());
-        self.file = Some(PieceFile::open(&*self.ports.volume, self.chain.log(), next, 0, Vec::new())?);
+        let opened = PieceFile::open(&*self.ports.volume, self.chain.log(), next, 0, Vec::new())?;
+        if let Some(closed) = self.file.replace(opened) {
+            self.derived.close(closed.piece(), closed.end(), self.head);
+        }
         self.journal.reconsider();
         self.piece = next;
         self.choose_piece_bytes();
@@ -460,14 +477,20 @@ impl Engine {
         Ok(())
     }
 
+    /// Returns the position after the last durable record.
+    fn end(&self) -> Cursor {
+        let next = self.file.as_ref().map_or(self.piece, PieceFile::next_piece);
+        Cursor { day: next.day, offset: next.start }
+    }
+
     /// Returns the end of the log for the head file.
     fn position(&self, clean: bool) -> HeadNote {
-        let end = self.file.as_ref().map_or(self.piece, PieceFile::next_piece);
-        HeadNote { day: end.day, offset: end.start, head: self.head, clean, unrecorded: self.unrecorded }
+        let end = self.end();
+        HeadNote { day: end.day, offset: end.offset, head: self.head, clean, unrecorded: self.unrecorded }
     }
 
     fn bytes_since_note(&self) -> u64 {
-        let end = self.position(false);
+        let end = self.end();
         let (day, offset) = self.noted.map_or((self.piece.day, self.piece.start), |note| (note.day, note.offset));
         if end.day == day { end.offset.saturating_sub(offset) } else { u64::MAX }
     }

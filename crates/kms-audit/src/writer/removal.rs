@@ -152,7 +152,7 @@ impl AuditLog {
         if self.compresses && matches!(destination, Destination::Archive(_)) {
             let _own_directory = lock(own_directory);
             for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
-                if let Err(error) = (ClosedPiece { files: &files, piece, continues }).compress() {
+                if let Err(error) = (ClosedPiece { files: &files, piece, written: None, continues }).compress() {
                     tracing::info!(%piece, %error, "a piece of the audit log is archived without compression");
                 }
             }

@@ -7,6 +7,7 @@ use super::head_note::Unrecorded;
 use super::trouble::{Trouble, TroubleKind};
 use super::{AuditError, Priority, TakenFiles};
 use crate::Head;
+use crate::key_requests::RecentRequests;
 use kms_types::Timestamp;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -74,6 +75,7 @@ pub(super) struct Shared {
     busy_since: AtomicU64,
     origin: Instant,
     status: Mutex<Inner>,
+    recent_requests: Mutex<RecentRequests>,
     pub(super) gathering: Gathering,
     /// Which days are closed.
     pub(super) closing: Arc<Closing>,
@@ -105,6 +107,7 @@ impl Shared {
             busy_since: AtomicU64::new(0),
             origin: Instant::now(),
             status: Mutex::new(Inner { status, overflow: None }),
+            recent_requests: Mutex::default(),
             gathering: Gathering::default(),
             closing: Arc::default(),
         }
@@ -149,6 +152,10 @@ impl Shared {
         let taken = &mut self.lock().status.taken;
         let (count, had_lost) = taken.map_or((0, false), |before| (before.count, before.has_lost_records));
         *taken = Some(TakenFiles { count: count + 1, last, has_lost_records: has_lost_records || had_lost });
+    }
+
+    pub(super) fn recent_requests(&self) -> MutexGuard<'_, RecentRequests> {
+        self.recent_requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn count_group(&self) {

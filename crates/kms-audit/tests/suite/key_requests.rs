@@ -1,59 +1,94 @@
-//! Reading successful requests in parts, while the log grows.
+//! Successful requests by key: counted by the writer, or read from the files in parts while the log grows.
 
 use crate::fixture::{DAY, DAY_ONE, Node, append, decrypt, key_arn};
-use kms_audit::{Cursor, ReadTo, key_requests};
-use kms_types::Timestamp;
+use kms_audit::{AuditLog, Cursor, ReadTo};
+use std::cell::Cell;
 
-/// Reads on from a position, and returns the times of the requests as well.
-fn read(node: &Node, from: Option<Cursor>, lines: usize) -> (ReadTo, Vec<Timestamp>) {
-    let mut times = Vec::new();
-    let to = key_requests(&node.files(), from, lines, |request| {
-        assert_eq!(
-            (request.operation, request.resources),
-            ("Decrypt", vec![key_arn("eu-west-1").to_string().as_str()])
-        );
-        times.push(request.time);
+/// What one call has passed on.
+#[derive(Debug, PartialEq)]
+struct Part {
+    to: ReadTo,
+    requests: u64,
+    has_read_files: bool,
+}
+
+fn next_part(node: &Node, log: &AuditLog, from: Option<Cursor>, lines: usize) -> Part {
+    let has_read_files = Cell::new(false);
+    let files = || {
+        has_read_files.set(true);
+        Ok(node.files())
+    };
+
+    let mut requests = 0;
+    let to = log.key_requests(files, from, lines, |request, count| {
+        assert_eq!(request.operation(), "Decrypt");
+        assert!(request.resources().eq([key_arn("eu-west-1").to_string().as_str()]));
+        requests += count;
     });
-    (to.unwrap(), times)
+    Part { to: to.unwrap(), requests, has_read_files: has_read_files.get() }
+}
+
+fn end_of(part: &Part) -> Option<Cursor> {
+    let ReadTo::End(end) = part.to else { panic!("not read to the end: {part:?}") };
+    Some(end)
 }
 
 #[test]
-fn parts_have_each_request_once_while_new_ones_are_written() {
+fn each_request_counts_once_and_the_files_are_read_only_until_the_end_is_reached() {
     let node = Node::written("eu-west-1", 100);
     let log = node.open();
-    let (mut from, mut found) = (None, Vec::new());
+    let (mut from, mut written, mut found) = (None, 100, 0);
     let end = loop {
-        let (to, times) = read(&node, from, 7);
-        assert!(times.len() <= 7);
-        found.extend(times);
-        match to {
-            ReadTo::Limit(to) => from = Some(to),
-            ReadTo::End(to) => break to,
-            ReadTo::OtherLog => panic!("the log has grown"),
-        }
+        let part = next_part(&node, &log, from, 7);
+        assert!(part.has_read_files && part.requests <= 7, "{part:?}");
+        found += part.requests;
+        let ReadTo::Limit(to) = part.to else { break end_of(&part) };
+
+        from = Some(to);
+        append(&log, decrypt(written, DAY_ONE + DAY));
+        written += 1;
     };
-    assert_eq!((found.len(), found.is_sorted()), (100, true));
-    assert_eq!(read(&node, end, 7), (ReadTo::End(end), Vec::new()));
+    assert_eq!(found, written);
+
     // Into the file of a later day.
-    append(&log, decrypt(100, DAY_ONE + 5 * DAY));
-    let (to, times) = read(&node, end, 7);
-    assert_eq!(times.len(), 1);
-    assert!(matches!(to, ReadTo::End(Some(to)) if Some(to) > end), "{to:?}");
+    for number in 0..20 {
+        append(&log, decrypt(written + number, DAY_ONE + 5 * DAY));
+    }
+    let part = next_part(&node, &log, end, 7);
+    assert_eq!((part.requests, part.has_read_files), (20, false));
+    assert_eq!(next_part(&node, &log, end_of(&part), 7), Part { to: part.to, requests: 0, has_read_files: false });
+}
+
+#[test]
+fn requests_that_were_counted_only_in_memory_are_read_after_a_crash() {
+    let node = Node::new();
+    let log = node.open();
+    let saved = end_of(&next_part(&node, &log, None, 7));
+    for number in 0..5 {
+        append(&log, decrypt(number, DAY_ONE));
+    }
+    assert_eq!(next_part(&node, &log, saved, 7).requests, 5);
+
+    let node = node.on(node.volume.after_kill());
+    let part = next_part(&node, &node.open(), saved, 7);
+    assert_eq!((part.requests, part.has_read_files), (5, true));
 }
 
 #[test]
 fn a_log_that_ends_before_the_position_is_another_one() {
     let (longer, shorter) = (Node::written("eu-west-1", 100), Node::written("eu-west-1", 10));
-    let (ReadTo::End(end), _) = read(&longer, None, usize::MAX) else { panic!("not read to the end") };
-    assert_eq!(read(&shorter, end, 7), (ReadTo::OtherLog, Vec::new()));
+    let end = end_of(&next_part(&longer, &longer.open(), None, usize::MAX));
+    assert_eq!(next_part(&shorter, &shorter.open(), end, 7).to, ReadTo::OtherLog);
 }
 
 #[test]
 fn a_damaged_day_does_not_prevent_the_reading_of_later_ones() {
     let node = Node::written("eu-west-1", 100);
+    let log = node.open();
     node.volume.put("audit-eu-west-1-2026-11-21.jsonl.gz", b"damaged");
     assert_eq!(node.files().days().len(), 3);
-    let (to, times) = read(&node, None, usize::MAX);
-    assert!(matches!(to, ReadTo::End(Some(_))), "{to:?}");
-    assert_eq!(times.len(), 100);
+
+    let part = next_part(&node, &log, None, usize::MAX);
+    assert!(matches!(part.to, ReadTo::End(_)), "{part:?}");
+    assert_eq!(part.requests, 100);
 }

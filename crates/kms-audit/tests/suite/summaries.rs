@@ -1,6 +1,6 @@
 //! Summaries: searches give the same answers with them and read less, and verification finds a wrong one.
 
-use crate::fixture::{DAY, DAY_ONE, Node, account, alice, append, decrypt, region, uuid};
+use crate::fixture::{DAY, DAY_ONE, Node, account, alice, append, decrypt, region, uuid, wait_until};
 use crate::pieces::{append_all, found, wait_until_closed};
 use kms_audit::{
     ApiCall, AttributeKey, Elements, Filter, Flaw, Found, HistoryQuery, Identity, LookupAttribute, Member,
@@ -203,6 +203,36 @@ fn a_wrong_or_damaged_summary_is_a_finding_and_a_deleted_one_is_built_again() {
     let _log = node.open();
     wait_until_closed(&node);
     assert_eq!(node.volume.read(&names[2]), Some(right));
+}
+
+#[test]
+fn the_writer_builds_the_same_summaries_as_a_start_that_parses_the_files() {
+    let (written, parsed) = (summarised(), without_summaries());
+    let _log = parsed.open();
+    wait_until_closed(&parsed);
+
+    let names = summary_names(&written.volume);
+    assert_eq!(names.len(), 2);
+    for name in names {
+        assert!(written.volume.read(&name) == parsed.volume.read(&name), "{name}");
+    }
+}
+
+#[test]
+fn a_piece_that_was_rewritten_with_an_unbroken_chain_is_not_sealed() {
+    let (node, forger) = (crate::pieces::node(), crate::pieces::node());
+    let (log, forged) = (node.open(), forger.open());
+    append(&log, decrypt(1, DAY_ONE));
+    append(&forged, decrypt(2, DAY_ONE));
+    let name = node.files().name(node.files().pieces()[0]);
+    node.volume.open_or_create(&name).unwrap().write_at(&forger.volume.read(&name).unwrap(), 0).unwrap();
+
+    // The thread takes the pieces in order, so it has seen the first one when the second one is compressed.
+    append(&log, decrypt(3, DAY_ONE + DAY));
+    append(&log, decrypt(4, DAY_ONE + 2 * DAY));
+    let has_name = |suffix: &str| node.volume.names().unwrap().iter().any(|name| name.ends_with(suffix));
+    wait_until("the second day is compressed", || has_name("23.jsonl.zst"));
+    assert!(has_name("22.jsonl") && !has_name("22.summary"));
 }
 
 /// Returns how often each call occurs if only the tenant matters, the emptied names, and the number of lines that were read.

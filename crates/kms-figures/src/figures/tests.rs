@@ -23,7 +23,7 @@ fn at(seconds: u64) -> Timestamp {
 /// Figures of one Encrypt at each of these seconds.
 fn encrypted(seconds: impl IntoIterator<Item = u64>) -> Figures {
     let mut batch = Batch::default();
-    seconds.into_iter().for_each(|second| batch.count(at(second), account(), key(1), Operation::Encrypt));
+    seconds.into_iter().for_each(|second| batch.count(at(second), account(), key(1), Operation::Encrypt, 1));
     let mut figures = Figures::default();
     figures.add(batch);
     figures
@@ -83,7 +83,7 @@ fn requests_count_again_after_the_clock_was_years_ahead() {
 
 fn encrypted_batch(second: u64) -> BTreeMap<u32, BTreeMap<(AccountId, KeyId, Operation), u64>> {
     let mut batch = Batch::default();
-    batch.count(at(second), account(), key(1), Operation::Encrypt);
+    batch.count(at(second), account(), key(1), Operation::Encrypt, 1);
     batch.0
 }
 
@@ -108,7 +108,7 @@ fn the_stated_number_of_series_fits_with_all_details() {
     let mut batch = Batch::default();
     for number in 0..u8::try_from(SERIES_FOR_ALL_TIME).unwrap() {
         // A few hundred requests a minute take a byte more than a few.
-        (0..200).for_each(|_| batch.count(at(NOW), account(), key(number), Operation::Encrypt));
+        batch.count(at(NOW), account(), key(number), Operation::Encrypt, 200);
     }
     let mut figures = Figures::default();
     figures.add(batch);
@@ -178,7 +178,7 @@ proptest! {
         for part in minutes.chunks(50) {
             let mut batch = Batch::default();
             part.iter().for_each(|(minute, number)| {
-                batch.count(at(NOW - minute * 60), account(), key(*number), Operation::Decrypt);
+                batch.count(at(NOW - minute * 60), account(), key(*number), Operation::Decrypt, 1);
             });
             figures.add(batch);
             if tidied {

@@ -21,10 +21,10 @@ use crate::signatures::RegionSigner;
 use drafts::Drafts;
 use futures::FutureExt as _;
 use kms_audit::{
-    Archive, ArchiveError, ArchiveNote, ArchivePlace, AuditError, AuditLog, CheckpointCopy, DamagedDays, Day,
-    DiskVolume, Head, LogFiles, LogName, LogState, Moved, OpenError, Priority, Receipt, Record, ServiceEvent,
-    ServiceRecord, SignedArchiveNote, SignerError, Tree, Unrecordable, Uuid, WriterOptions, WriterPorts, WriterStatus,
-    derived_id,
+    Archive, ArchiveError, ArchiveNote, ArchivePlace, AuditError, AuditLog, CheckpointCopy, Cursor, DamagedDays, Day,
+    DiskVolume, Head, KeyRequest, LogFiles, LogName, LogState, Moved, OpenError, Priority, ReadTo, Receipt, Record,
+    ServiceEvent, ServiceRecord, SignedArchiveNote, SignerError, Tree, Unrecordable, Uuid, WriterOptions, WriterPorts,
+    WriterStatus, derived_id,
 };
 use kms_core::control::ControlState;
 use kms_files::files;
@@ -276,6 +276,19 @@ impl RegionAudit {
     pub(crate) fn files(&self) -> std::io::Result<LogFiles> {
         let files = LogFiles::of(Arc::new(self.volume()), self.name.clone())?;
         Ok(files.remembering(&self.damaged_days))
+    }
+
+    /// Passes the successful requests with keys after a position to `see`: [`AuditLog::key_requests`]. Can block.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub(crate) fn key_requests(
+        &self,
+        from: Option<Cursor>,
+        lines_max: usize,
+        see: impl FnMut(&KeyRequest, u64),
+    ) -> std::io::Result<ReadTo> {
+        self.log.key_requests(|| self.files(), from, lines_max, see)
     }
 
     /// Returns the directory of the log.

@@ -18,7 +18,7 @@ fn counted() -> (Api, Arc<MemoryAudit>) {
     let (account, key) = (AccountId::parse("111122223333").unwrap(), KeyId::parse(KEY).unwrap());
     let mut batch = Batch::default();
     for operation in [Counted::Encrypt, Counted::Decrypt, Counted::Encrypt] {
-        batch.count(Timestamp::from_millis(MINUTE * 1000 + 5), account, key, operation);
+        batch.count(Timestamp::from_millis(MINUTE * 1000 + 5), account, key, operation, 1);
     }
     let mut figures = Figures::default();
     figures.add(batch);

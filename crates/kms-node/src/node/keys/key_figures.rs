@@ -1,10 +1,11 @@
 //! Counts this Region's successful requests by key, for CloudWatch. The counts follow the audit log, off the path of
-//! requests: a task reads what was added every few seconds, and each question reads the rest first.
+//! requests: a task takes what the log's writer has counted every few seconds, and each question takes the rest first.
+//! After a start, the requests since the last saving are read from the files.
 
 use crate::config::NodeConfig;
 use crate::node::audit::RegionAudit;
 use crate::node::process::beat;
-use kms_audit::{Cursor, Day, ReadTo, key_requests};
+use kms_audit::{Cursor, Day, ReadTo};
 use kms_aws::{FiguresFault, KeyFigures, KnownMetrics};
 use kms_figures::{Batch, Expiring, Figures, LogPosition, Metric, Operation, Points, Window};
 use kms_files::files;
@@ -18,7 +19,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-/// Time between two readings of the log.
+/// Time between two updates of the figures.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two savings: how much of the log is read again after a crash.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
@@ -130,13 +131,14 @@ impl CountedRequests {
             figures.forget_since(oldest);
         }
         let mut batch = Batch::default();
-        let read = key_requests(&files, figures.position.as_ref().and_then(cursor), LINES_AT_ONCE, |request| {
-            let Some(operation) = Operation::parse(request.operation) else { return };
+        let from = figures.position.as_ref().and_then(cursor);
+        let read = self.audit.key_requests(from, LINES_AT_ONCE, |request, count| {
+            let Some(operation) = Operation::parse(request.operation()) else { return };
             let mut before = None;
-            for (account, key) in request.resources.into_iter().filter_map(key_of) {
+            for (account, key) in request.resources().filter_map(key_of) {
                 // ReEncrypt can name one key twice.
                 if before.replace(key) != Some(key) {
-                    batch.count(request.time, account, key, operation);
+                    batch.count(request.minute(), account, key, operation, count);
                 }
             }
         })?;
@@ -146,7 +148,7 @@ impl CountedRequests {
                 false
             }
             ReadTo::End(to) => {
-                figures.position = to.map(position);
+                figures.position = Some(position(to));
                 true
             }
             ReadTo::OtherLog => {
