@@ -107,6 +107,15 @@ step_etcd() {
   python -m benchmarks.beside_etcd "$TARGET/release/meridian" "$WORK/etcd-server/usr/bin/etcd"
 }
 
+# Measures Encrypt through every interface and with unusual inputs, and some commands. Takes 2 min.
+# Run it after a change of the path of a request.
+step_interfaces() {
+  command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
+  python_environment
+  step_release
+  python -m benchmarks.ways_in "$TARGET/release/meridian"
+}
+
 # Measures a node beside Vault, for docs/performance.md.
 # Run it after a change of the path of a request. Needs Vault on the PATH.
 step_vault() {

@@ -20,16 +20,15 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from botocore.auth import SigV4Auth
-from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from harness.alone import alone
 from harness.checks import eventually
 from harness.cluster import die_with_parent
 from harness.installed import API_PORT, Installed
-from harness.load import TLS_GROUP, wrk_environment
+from harness.load import TLS_GROUP
 from harness.regions import US
+from harness.wrk import Request, Result, Wrk, kms_request
 
 ROUNDS, SECONDS = 3, 2
 HOST = "127.0.0.1"
@@ -45,14 +44,6 @@ listener "tcp" {{
   tls_key_file = "{node}/node-key.pem"
 }}
 """
-# wrk calls `done` at the end. Its latencies count a stall once for every request that the stall held back.
-REPORT = """
-done = function(summary, latency)
-  local errors = summary.errors
-  io.write(string.format("RESULT %d %d %d %d %d\\n", summary.requests, summary.duration, latency:percentile(99),
-    latency:percentile(99.9), errors.connect + errors.read + errors.write + errors.timeout + errors.status))
-end
-"""
 
 
 @dataclass(frozen=True)
@@ -65,16 +56,6 @@ class Case:
     path: str | None = None
     vault_body: dict[str, Any] = field(default_factory=dict)
     connections: int = 16
-
-
-@dataclass(frozen=True)
-class Result:
-    """One run of wrk. Times are microseconds."""
-
-    cpu: float
-    rate: float
-    p99: float
-    p999: float
 
 
 class Vault:
@@ -164,53 +145,20 @@ def cases(kms: Any, vault: Vault) -> list[Case]:
     ]
 
 
-def signed_headers(cluster: Installed, case: Case) -> dict[str, str]:
-    headers = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": f"TrentService.{case.operation}"}
-    request = AWSRequest("POST", NODE, data=json.dumps(case.body).encode(), headers=headers)
-    SigV4Auth(Credentials(*cluster.credentials()), "kms", US).add_auth(request)
-    return dict(request.headers)
-
-
-def cpu_microseconds(pid: int) -> float:
-    """Returns the CPU time of a process, including that of its threads that have ended."""
-    user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
-    return (int(user) + int(system)) * 1e6 / os.sysconf("SC_CLK_TCK")
-
-
-@dataclass(frozen=True)
-class Load:
-    """Sends one request repeatedly with wrk."""
-
-    script: Path
-    core: int
-
-    def run(self, pid: int, url: str, headers: dict[str, str], body: dict[str, Any], connections: int) -> Result:
-        # JSON's strings of ASCII text are valid in Lua.
-        lines = [f"wrk.headers[{json.dumps(name)}] = {json.dumps(value)}" for name, value in headers.items()]
-        lines += ['wrk.method = "POST"', f"wrk.body = {json.dumps(json.dumps(body))}", REPORT]
-        self.script.write_text("\n".join(lines))
-        wrk = ["wrk", "-t1", f"-c{connections}", f"-d{SECONDS}s", "--timeout", "15s", "-s", str(self.script), url]
-        before = cpu_microseconds(pid)
-        command = ["taskset", "-c", str(self.core), *wrk]
-        printed = subprocess.check_output(command, env=wrk_environment(self.script.parent), text=True, timeout=60)
-        requests, duration, p99, p999, errors = map(int, printed.rpartition("RESULT")[2].split())
-        if errors or not requests:
-            raise SystemExit(f"requests to {url} failed:\n{printed}")
-        return Result((cpu_microseconds(pid) - before) / requests, requests * 1e6 / duration, p99, p999)
-
-
 def columns(results: list[Result]) -> str:
     cpu, rate, p99, p999 = (median(getattr(it, name) for it in results) for name in ("cpu", "rate", "p99", "p999"))
     return f"{rate:8.0f}{cpu:8.0f}{p99 / 1e3:8.1f}{p999 / 1e3:9.1f}"
 
 
-def compare(case: Case, cluster: Installed, vault: Vault, load: Load) -> str:
+def compare(case: Case, cluster: Installed, vault: Vault, wrk: Wrk) -> str:
+    our_request = kms_request(case.operation, case.body).signed(NODE, Credentials(*cluster.credentials()), "kms", US)
+    their_request = Request({"X-Vault-Token": vault.token}, case.vault_body)
+
     ours, theirs = [], []
     for _ in range(ROUNDS):
-        ours.append(load.run(cluster.nodes[US].pid, NODE, signed_headers(cluster, case), case.body, case.connections))
+        ours.append(wrk.run([cluster.nodes[US].pid], NODE, [our_request], case.connections))
         if case.path:
-            url, token = f"{VAULT}transit/{case.path}", {"X-Vault-Token": vault.token}
-            theirs.append(load.run(vault.pid, url, token, case.vault_body, case.connections))
+            theirs.append(wrk.run([vault.pid], f"{VAULT}transit/{case.path}", [their_request], case.connections))
     if not theirs:
         return columns(ours)
     ratio = median(one.rate / other.rate for one, other in zip(ours, theirs, strict=True))
@@ -224,12 +172,12 @@ def main() -> None:
     os.sched_setaffinity(0, cores[:1])
     with Installed(binary, {US: HOST}) as cluster, running_vault(cluster) as vault:
         cluster.start(US)
-        load = Load(Path(cluster.work.name) / "request.lua", cores[-1])
+        wrk = Wrk(Path(cluster.work.name), cores[-1], SECONDS)
         heads = f"{'per s':>8}{'CPU µs':>8}{'p99 ms':>8}{'p99.9 ms':>9}"
         print(f"{f'TLS 1.3, {TLS_GROUP}':32}{'Meridian':>33}  {'Vault':>33}\n{'':32}{heads}  {heads}{'ratio':>7}")
         for case in cases(cluster.client("kms", US, NODE), vault):
             if re.search(pattern, case.name):
-                print(f"{case.name:32}{compare(case, cluster, vault, load)}", flush=True)
+                print(f"{case.name:32}{compare(case, cluster, vault, wrk)}", flush=True)
 
 
 if __name__ == "__main__":
