@@ -6,10 +6,11 @@ use crate::founding_id::FoundingId;
 use crate::members::Members;
 use crate::ports::{OpenTunnel, PeerDialer};
 use crate::tunnel;
+use kms_core::control::FormatLevel;
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_types::{AccountId, KeyId, RegionName};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -31,6 +32,29 @@ pub(crate) const OUTDATED: &str = "a Region with a version before 0.6 cannot wor
 /// Returns the answer to such a peer.
 pub(crate) fn outdated() -> Status {
     Status::failed_precondition(OUTDATED)
+}
+
+/// What a node has to do with a peer, by the peer's version. It accepts calls only from one with full contact.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Contact {
+    Full,
+    /// The peer is from below the floor, and the cluster is being migrated.
+    Probes,
+    /// The peer is from below the floor, and the cluster has left it behind. It stops at the entry that has raised the
+    /// level. Without the log it would count itself as cut off, and serve keys whose use was ended since.
+    ProbesAndLog,
+}
+
+impl Contact {
+    pub(crate) fn with(peer_reads: FormatLevel, in_force: FormatLevel) -> Self {
+        if peer_reads >= FormatLevel::FLOOR {
+            Self::Full
+        } else if in_force >= FormatLevel::FLOOR {
+            Self::ProbesAndLog
+        } else {
+            Self::Probes
+        }
+    }
 }
 
 /// Identifies one run of a node, so that the others can tell it from a clone of its machine.
@@ -61,8 +85,8 @@ pub(crate) struct Links {
     links: Arc<Mutex<BTreeMap<u64, Link>>>,
     /// Relayed links that are used in place of broken direct ones.
     preferred: watch::Sender<BTreeMap<u64, Link>>,
-    /// The Regions whose last answer was that of a version from below the floor. They get only probes.
-    outdated: Arc<Mutex<BTreeSet<RegionName>>>,
+    /// The contact with each Region, by its last answer.
+    contacts: Arc<Mutex<BTreeMap<RegionName, Contact>>>,
 }
 
 #[derive(Clone, Debug)]
@@ -121,24 +145,40 @@ impl Links {
             dialer: Arc::clone(dialer),
             links: Arc::default(),
             preferred: watch::Sender::default(),
-            outdated: Arc::default(),
+            contacts: Arc::default(),
         }
     }
 
-    /// Records whether a member runs a version from below the floor, and ends the streams to one that does.
-    pub(crate) fn set_outdated(&self, member: &Member, is_outdated: bool) {
-        let mut outdated = self.outdated.lock().unwrap_or_else(PoisonError::into_inner);
-        if !is_outdated {
-            outdated.remove(&member.region);
-        } else if outdated.insert(member.region.clone())
+    /// Records the contact with a member, and ends the streams to one that gets only probes from now on.
+    pub(crate) fn set_contact(&self, member: &Member, contact: Contact) {
+        let before =
+            self.contacts.lock().unwrap_or_else(PoisonError::into_inner).insert(member.region.clone(), contact);
+        if contact == Contact::Probes
+            && before != Some(contact)
             && let Some(link) = self.links.lock().unwrap_or_else(PoisonError::into_inner).remove(&member.node_id)
         {
             link.replaced.cancel();
         }
     }
 
+    fn contact(&self, region: &RegionName) -> Contact {
+        self.contacts.lock().unwrap_or_else(PoisonError::into_inner).get(region).copied().unwrap_or(Contact::Full)
+    }
+
+    /// Returns whether a Region runs a version from below the floor.
     pub(crate) fn is_outdated(&self, region: &RegionName) -> bool {
-        self.outdated.lock().unwrap_or_else(PoisonError::into_inner).contains(region)
+        self.contact(region) != Contact::Full
+    }
+
+    /// Returns the link for Raft's messages to a node.
+    pub(crate) fn for_raft(&self, node_id: u64) -> Option<Link> {
+        let members = self.members.view();
+        let member = members.find(node_id)?;
+        if self.contact(&member.region) == Contact::ProbesAndLog {
+            Some(self.direct_to(member))
+        } else {
+            self.to(member)
+        }
     }
 
     /// Returns the link to a node. Raft still calls a former member until its own membership no longer includes it.
@@ -362,5 +402,18 @@ impl CallError {
             | Code::Unimplemented
             | Code::Unauthenticated => Self::Refused(text),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_from_below_the_floor_gets_the_log_once_an_entry_in_it_stops_that_peer() {
+        let (old, floor, latest) = (FormatLevel(FormatLevel::FLOOR.0 - 1), FormatLevel::FLOOR, FormatLevel::LATEST);
+        let contacts = |peer_reads| [old, floor, latest].map(|in_force| Contact::with(peer_reads, in_force));
+        assert_eq!(contacts(old), [Contact::Probes, Contact::ProbesAndLog, Contact::ProbesAndLog]);
+        assert_eq!(contacts(floor), [Contact::Full; 3]);
     }
 }

@@ -85,7 +85,9 @@ impl PeerNetwork {
 
     /// Returns the link to the peer now. Raft may know a new member before the control state names it.
     fn link(&self) -> Result<Link, Unreachable<TypeConfig>> {
-        self.links.get(self.target).ok_or_else(|| Unreachable::from_string("this node does not know the member yet"))
+        self.links
+            .for_raft(self.target)
+            .ok_or_else(|| Unreachable::from_string("this node does not know the member yet"))
     }
 
     fn failed(&self, action: RPCTypes, error: CallError) -> RPCError<TypeConfig> {

@@ -5,7 +5,7 @@ use super::status::{ControlRole, PeerProbe};
 use super::{Inner, relaying};
 use crate::ControlError;
 use crate::config::Member;
-use crate::links::{CallError, Link, OUTDATED, ProcessId};
+use crate::links::{CallError, Contact, Link, OUTDATED, ProcessId};
 use crate::log_store::Position;
 use crate::members::Progress;
 use crate::ports::MissingMaterial;
@@ -335,7 +335,7 @@ impl Inner {
         }
 
         let level = readable_level(answer);
-        self.links.set_outdated(member, level < FormatLevel::FLOOR);
+        self.links.set_contact(member, Contact::with(level, self.shared.state().format_level()));
         if level < FormatLevel::FLOOR {
             self.probes.update(member, |peer| peer.format_level = Some(level));
             return false;
