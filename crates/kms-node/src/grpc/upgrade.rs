@@ -3,7 +3,7 @@
 use super::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
-use kms_control::PeerProbe;
+use kms_control::{ControlRole, PeerProbe};
 use kms_core::control::{ControlBody, ControlOutcome, FormatLevel};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::upgrade_server::Upgrade;
@@ -106,10 +106,14 @@ fn check_known(peers: &[PeerProbe], regions: &[String]) -> Result<(), Status> {
     }
 }
 
-/// Explains which members keep the level from being raised, except those that do not have to answer.
+/// Explains which members keep the level from being raised. Those in `without` do not have to answer, but a leader
+/// proposes only a level that it reads.
 fn obstacles(peers: &[PeerProbe], level: FormatLevel, without: &[String]) -> Vec<String> {
-    let must_answer = |peer: &&PeerProbe| !without.iter().any(|region| *region == peer.region.as_str());
-    peers.iter().filter(must_answer).filter_map(|peer| obstacle(peer, level)).collect()
+    let counts = |peer: &&PeerProbe| {
+        let leads = peer.reachable && peer.role == Some(ControlRole::Leader);
+        leads || !without.iter().any(|region| *region == peer.region.as_str())
+    };
+    peers.iter().filter(counts).filter_map(|peer| obstacle(peer, level)).collect()
 }
 
 fn obstacle(peer: &PeerProbe, level: FormatLevel) -> Option<String> {
@@ -165,5 +169,14 @@ mod tests {
         assert_eq!(named(5, &["eu-west-2", "eu-west-3", "eu-west-1"]), [""; 0]);
         check_known(&peers, &["eu-west-2".to_owned()]).unwrap();
         check_known(&peers, &["eu-west-9".to_owned()]).unwrap_err();
+    }
+
+    #[test]
+    fn an_excluded_leader_must_still_read_the_level() {
+        let leader = [PeerProbe { role: Some(ControlRole::Leader), ..peer("eu-west-1", true, Some(4)) }];
+        let without = ["eu-west-1".to_owned()];
+        let expected = "eu-west-1 runs a version that reads format level 4 at most: update it.";
+        assert_eq!(obstacles(&leader, FormatLevel(5), &without), [expected]);
+        assert_eq!(obstacles(&leader, FormatLevel(4), &without), [""; 0]);
     }
 }
