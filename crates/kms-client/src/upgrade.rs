@@ -167,7 +167,22 @@ impl Plan {
 
     /// Returns whether the cluster has data from below the floor, and accepts no change until it is finished.
     pub fn is_migration(&self) -> bool {
-        self.level.is_some_and(|level| FormatLevel(level) < FormatLevel::FLOOR)
+        self.level.is_some_and(|level| FormatLevel(level) < FormatLevel::FLOOR) && !self.has_only_earlier_nodes()
+    }
+
+    /// Returns whether no Region that answers reads the latest level that this program knows.
+    fn has_only_earlier_nodes(&self) -> bool {
+        self.next_levels.last().map(|next| next.level).or(self.level) < Some(FormatLevel::LATEST.0)
+    }
+
+    /// Returns a sentence for an operator who has installed this version, but has not started any Region with it.
+    pub fn reminder(&self) -> Option<String> {
+        let latest = FormatLevel::LATEST.0;
+        self.has_only_earlier_nodes().then(|| {
+            format!(
+                "No Region runs the version of this command yet, which has format level {latest}: update the Regions."
+            )
+        })
     }
 
     /// Returns the question that an operator answers before [`apply`], unless the upgrade is finished.
@@ -179,7 +194,8 @@ impl Plan {
     pub fn sentences(&self) -> Vec<String> {
         let Some(level) = self.level else { return vec![format!("Nothing to finish: {NOT_BEGUN}.")] };
         if self.finished {
-            return vec![format!("Nothing to finish: format level {level} is the latest one, and it is in force.")];
+            let nothing = format!("Nothing to finish: format level {level} is the latest one, and it is in force.");
+            return vec![self.reminder().unwrap_or(nothing)];
         }
         let mut sentences = vec!["Finishing the upgrade switches on:".to_owned()];
         sentences.extend(self.next_levels.iter().map(|next| format!("  level {}  {}", next.level, next.switches_on)));
@@ -279,18 +295,29 @@ mod tests {
 
     #[test]
     fn a_plan_shows_what_each_region_reads_and_what_is_switched_on() {
-        let plan = plan(&[2, 3], &[]);
+        let plan = plan(&[2, FormatLevel::LATEST.0], &[]);
         let levels = plan.regions.iter().map(|(_, it)| it.as_ref().ok().map(|it| (it.readable_level, it.level)));
         assert_eq!(levels.collect::<Vec<_>>(), [Some((Some(6), Some(1))), Some((None, None)), None]);
-        let expected = "\
-Finishing the upgrade switches on:
+        let latest = FormatLevel::LATEST.0;
+        let expected = format!(
+            "Finishing the upgrade switches on:
   level 2  Feature 2.
-  level 3  Feature 3.
-`meridian upgrade finish` does this. Until then, the cluster accepts no change.";
+  level {latest}  Feature {latest}.
+`meridian upgrade finish` does this. Until then, the cluster accepts no change."
+        );
         assert_eq!(plan.sentences().join("\n"), expected);
 
         let at_floor = Plan { level: Some(FormatLevel::FLOOR.0), ..plan };
         assert!(at_floor.sentences().concat().ends_with("each Region can return to the version from which it came."));
+    }
+
+    #[test]
+    fn nodes_of_an_earlier_version_are_neither_migrating_nor_up_to_date() {
+        assert!(!plan(&[FormatLevel::FLOOR.0], &[]).is_migration());
+
+        let finished_at = |level: FormatLevel| Plan { level: Some(level.0), ..plan(&[], &[]) }.sentences().concat();
+        assert!(finished_at(FormatLevel::FLOOR).starts_with("No Region runs the version of this command yet"));
+        assert!(finished_at(FormatLevel::LATEST).starts_with("Nothing to finish"));
     }
 
     #[test]

@@ -85,6 +85,7 @@ async fn finish(client: &Client, without: &[RegionName], yes: bool, format: Form
         confirm(plan.question(), yes)?;
     }
     let finished @ Finished { level, raised } = upgrade::apply(client, &plan).await?;
+    plan.reminder().into_iter().for_each(output::note);
     match format {
         Format::Json => output::sorted_json(&finished),
         Format::Table => {
