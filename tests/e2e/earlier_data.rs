@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, eventually, keys};
 use serde_json::Value;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 pub(crate) fn vectors() -> PathBuf {
@@ -55,6 +55,25 @@ async fn the_data_directory_of_the_first_version_opens_and_stays_usable() {
     cluster.start_again();
     assert_eq!(keys::decrypt(&ap, &ciphertext).await, b"from today");
     decrypts(&eu, "second_material").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_development_cluster_starts_although_a_region_has_lost_its_disk() {
+    let facts: Value = serde_json::from_slice(&std::fs::read(vectors().join("v1.json")).unwrap()).unwrap();
+    let work = tempfile::tempdir().unwrap();
+    let (unpacked, archive) = (work.path().join("cluster"), work.path().join("lost-disk.tar"));
+    std::fs::create_dir(&unpacked).unwrap();
+    let tar = |action: &str, file: &Path, files: &[&str]| {
+        let status = Command::new("tar").args([action, "--file"]).arg(file).args(files).current_dir(&unpacked).status();
+        assert!(status.unwrap().success());
+    };
+    tar("--extract", &vectors().join("v1.tar.gz"), &[]);
+    std::fs::remove_dir_all(unpacked.join(AP).join("data")).unwrap();
+    tar("--create", &archive, &["."]);
+
+    let cluster = Cluster::start_with(ClusterOptions { archive: Some(archive), ..Default::default() });
+    let key = facts["multi_region_key"].as_str().unwrap();
+    keys::replicate(&cluster.direct(US), &cluster.direct(AP), key).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -164,7 +164,7 @@ fn of_clones(condition: &Condition) -> Vec<Finding> {
 fn of_migration(condition: &Condition) -> Vec<Finding> {
     let Some(FormatLevel(level)) = condition.migrates_from else { return Vec::new() };
     let cause = format!(
-        "{} has data of format level {level}, which is being migrated. It serves cryptography, but accepts no change.",
+        "{} has data of format level {level}, which is being migrated. It accepts no change.",
         condition.region
     );
     let step = "When every Region runs this version, run `meridian upgrade finish`.";
@@ -215,6 +215,9 @@ fn of_start(it: &Condition) -> Vec<Finding> {
             ),
             Start::Unregistered => {
                 (Impact::Unready, "is not in the list of Regions yet: it waits for a majority of Regions".to_owned())
+            }
+            Start::AwaitingMigration => {
+                (Impact::Unready, "has a new disk, and waits for `meridian upgrade finish`".to_owned())
             }
             Start::CheckingAudit => {
                 (Impact::Unready, "compares its audit log with the checkpoints in the control log".to_owned())

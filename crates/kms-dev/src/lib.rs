@@ -233,7 +233,7 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
         let mut tasks = JoinSet::new();
         let preparation = async {
             if options.data_dir.is_some() {
-                finish_migration(migrate, note, base_port).await?;
+                migrate_all(migrate, note, base_port, &regions).await?;
             }
             if let Some(seed) = seed {
                 running.routes.hints.look_at_policies(seed.text());
@@ -482,6 +482,27 @@ impl Cluster<'_> {
         };
         Ok(ChaosReply::Done { message })
     }
+}
+
+/// Finishes a migration, if there is one, and waits for the Regions with new disks, which start only afterwards.
+async fn migrate_all(
+    migrate: Unblock,
+    note: fn(String),
+    base_port: u16,
+    regions: &[(RegionName, RegionPorts)],
+) -> anyhow::Result<()> {
+    let mut waiting = Vec::new();
+    for (region, ports) in regions {
+        if ready::awaits_migration(ports.ops).await {
+            waiting.push((region, ports.ops));
+        }
+    }
+
+    finish_migration(migrate, note, base_port).await?;
+    for (region, operations) in waiting {
+        anyhow::ensure!(ready::wait_started(operations, READY_TIMEOUT).await, "Region {region} was not ready in time");
+    }
+    Ok(())
 }
 
 /// Has the owner finish a migration. It fails until the Regions have heard from each other.

@@ -19,6 +19,8 @@ const INTERVAL: Duration = Duration::from_millis(15);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest answer.
 const ANSWER_BYTES_MAX: usize = 16 << 10;
+/// What a node with a new disk waits for during a migration.
+const FINISH_COMMAND: &str = "meridian upgrade finish";
 /// Longest wait until a cluster without faults works.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -28,9 +30,17 @@ pub(crate) async fn wait_ready(operations: SocketAddr, deadline: Duration) -> bo
     wait_for(operations, deadline, is_up).await
 }
 
-/// Like [`wait_ready`], but a node that only waits for the seed counts too.
+/// Like [`wait_ready`], but a node that only waits for the seed or for the end of a migration counts too.
 pub(crate) async fn wait_started(operations: SocketAddr, deadline: Duration) -> bool {
-    wait_for(operations, deadline, |answer| is_up(answer) || answer.body().contains(SEED_STEP)).await
+    wait_for(operations, deadline, |answer| {
+        is_up(answer) || [SEED_STEP, FINISH_COMMAND].iter().any(|step| answer.body().contains(step))
+    })
+    .await
+}
+
+/// Asks once whether the node waits for the end of a migration.
+pub(crate) async fn awaits_migration(operations: SocketAddr) -> bool {
+    answer(operations).await.is_some_and(|answer| answer.body().contains(FINISH_COMMAND))
 }
 
 /// Asks `/readyz` once.

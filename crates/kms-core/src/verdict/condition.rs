@@ -159,6 +159,8 @@ pub enum Start {
     CatchingUp(Option<(u64, u64)>),
     /// The control log does not have its keys.
     Unregistered,
+    /// It has a new disk, and cannot put its new keys on record during a migration.
+    AwaitingMigration,
     /// It compares its audit log with the checkpoints.
     CheckingAudit,
     /// It serves, and a majority lets it finish its start within moments. The text says what it does.

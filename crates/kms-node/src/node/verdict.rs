@@ -141,10 +141,12 @@ impl Handles {
         let (registration, folder) = (&self.member.registration, self.backups.folder.as_ref());
         let merges = folder.is_some_and(|folder| folder.delays_start());
         let settling = self.settling.step();
+        let is_unregistered = !registration.is_done(&self.control);
         let steps = [
             (merges && self.caught_up.is_reviewed() && registration.can_sign(&self.control), Start::Merging),
             (!self.caught_up.is_done(), Start::CatchingUp(status.receiving.map(|it| (it.received, it.total)))),
-            (!registration.is_done(&self.control), Start::Unregistered),
+            (is_unregistered && self.control.state().needs_migration(), Start::AwaitingMigration),
+            (is_unregistered, Start::Unregistered),
             (!self.audit.is_settled(), Start::CheckingAudit),
             (settling.is_some(), Start::Settling(settling.unwrap_or_default())),
             (self.service.published().may_be_behind(), Start::Unreviewed),
