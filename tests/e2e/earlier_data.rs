@@ -149,7 +149,14 @@ async fn restore_level_6_after(mishap: impl AsyncFnOnce(&Cluster)) {
     cluster.chaos(&["restart", US]).await;
     let (backup, identity) = (kept("us-east-1.backup"), kept("backup-keys/identity.key"));
     drop(cluster.cli_async(&["restore", &backup, "--identity", &identity, "--to", US, "--yes"]).await.done());
+    accept_backup_without_position(&cluster).await;
     all_decrypt().await;
+}
+
+/// A backup from before 0.4 cannot show that it is complete. So the Region waits for an operator if it has reported a position,
+/// which it does within a second after the migration.
+pub(crate) async fn accept_backup_without_position(cluster: &Cluster) {
+    drop(cluster.cli_async(&["region", "stop-waiting", US, "--yes"]).await.done());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

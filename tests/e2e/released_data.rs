@@ -1,6 +1,6 @@
 //! Everything that versions 0.3 to 0.6 have stored stays usable: after the migration or the upgrade, and from their backups.
 
-use crate::earlier_data::vectors;
+use crate::earlier_data::{accept_backup_without_position, vectors};
 use crate::lost_disk::lose_disk;
 use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::KeyState;
@@ -12,6 +12,7 @@ use meridian_tests::sigv4::Signer;
 use meridian_tests::{Cluster, ClusterOptions, EU, US, blob, cli, eventually, keys, refused};
 use serde_json::{Value, json};
 
+const VERSION_0_3: &str = "v5";
 const CONTEXT: [(&str, &str); 1] = [("made", "by the released version")];
 
 fn text(value: &Value) -> &str {
@@ -202,6 +203,9 @@ async fn restores_from(name: &str, source: &str, identity: &str) {
     released
         .does(&["restore", source.to_str().unwrap(), "--identity", &released.path(identity), "--to", US, "--yes"])
         .await;
+    if name == VERSION_0_3 {
+        accept_backup_without_position(&released.cluster).await;
+    }
     released.check_everything().await;
 }
 
@@ -212,12 +216,12 @@ async fn backups_restore(name: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_version_0_3_stays_usable_through_the_upgrade() {
-    stays_usable("v5", FormatLevel::LATEST).await;
+    stays_usable(VERSION_0_3, FormatLevel::LATEST).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_folder_and_the_backup_file_of_version_0_3_each_restore_a_region() {
-    backups_restore("v5").await;
+    backups_restore(VERSION_0_3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
