@@ -24,7 +24,7 @@ const OURS: [(&str, &[&str]); 33] = [
     ("kms-files", &["kms-platform"]),
     ("kms-platform", &[]),
     ("kms-tls", &["kms-files", "kms-platform", "kms-types"]),
-    ("kms-audit", &["kms-crypto", "kms-files", "kms-types"]),
+    ("kms-audit", &["kms-crypto", "kms-files", "kms-platform", "kms-types"]),
     ("kms-figures", &["kms-types"]),
     ("kms-proto", &["kms-core", "kms-types"]),
     ("kms-backup", &["kms-core", "kms-crypto", "kms-files", "kms-proto", "kms-types"]),

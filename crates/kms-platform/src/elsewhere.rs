@@ -4,8 +4,9 @@ use rustix::time::{ClockId, clock_gettime};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::os::unix::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 /// Whether a node has all its protection on this system.
@@ -90,6 +91,14 @@ pub fn abstract_socket(_name: &[u8]) -> io::Result<SocketAddr> {
 /// Fails when the file system does.
 pub fn refreshed_length(file: &File) -> io::Result<u64> {
     Ok(file.metadata()?.len())
+}
+
+/// Returns the inode of a path.
+///
+/// # Errors
+/// Fails when the file system does, or has no such file.
+pub fn inode(path: &Path) -> io::Result<u64> {
+    Ok(path.metadata()?.ino())
 }
 
 /// Reads through the cache.

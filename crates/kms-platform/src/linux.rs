@@ -1,6 +1,6 @@
 //! Linux.
 
-use rustix::fs::{AtFlags, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
+use rustix::fs::{AtFlags, CWD, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, statx};
 use rustix::mm::MlockAllFlags;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, Signal};
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
@@ -9,8 +9,9 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::os::unix::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 /// Whether a node has all its protection on this system.
@@ -134,6 +135,19 @@ pub fn refreshed_length(file: &File) -> io::Result<u64> {
         Ok(status) => Ok(status.stx_size),
         // An old kernel or a sandbox lacks the call.
         Err(rustix::io::Errno::NOSYS) => Ok(file.metadata()?.len()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns the inode of a path, without asking for its times. Since Linux 6.13, the next write to a file whose times were
+/// read must store a new time, which makes writes and syncs slower.
+///
+/// # Errors
+/// Fails when the file system does, or has no such file.
+pub fn inode(path: &Path) -> io::Result<u64> {
+    match statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+        Ok(status) => Ok(status.stx_ino),
+        Err(rustix::io::Errno::NOSYS) => Ok(path.metadata()?.ino()),
         Err(error) => Err(error.into()),
     }
 }

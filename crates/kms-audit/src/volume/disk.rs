@@ -192,10 +192,10 @@ impl VolumeFile for DiskFile {
     }
 
     fn has_its_name(&self) -> io::Result<bool> {
-        match std::fs::metadata(&self.1.path) {
+        match kms_platform::inode(&self.1.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             // Some FUSE file systems renumber their inodes, so a new number counts only if the open file lacks it.
-            found => found.and_then(|found| Ok(found.ino() == self.1.inode || found.ino() == self.0.metadata()?.ino())),
+            found => found.and_then(|found| Ok(found == self.1.inode || found == self.0.metadata()?.ino())),
         }
     }
 }
