@@ -12,6 +12,8 @@ use std::sync::LazyLock;
 
 /// The secret key of digests, so that no caller can construct a collision.
 static DIGESTS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+/// The key for places in tables, where a collision costs only time.
+static PLACES: LazyLock<foldhash::fast::RandomState> = LazyLock::new(foldhash::fast::RandomState::default);
 
 /// What decisions can depend on in the record of a call. Two calls that differ only in their time and IDs are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -386,7 +388,7 @@ impl RecordedCall {
 
     /// This is not generic, so it is compiled in this crate, which is optimised for speed.
     fn digest(&self) -> u64 {
-        DIGESTS.hash_one(&self.0)
+        PLACES.hash_one(&self.0)
     }
 
     /// Returns a digest of what selects the policies and grants that decide about the call. It is valid in this process only.
