@@ -2,7 +2,7 @@
 
 use super::presented::{ALGORITHM, Presented};
 use super::query::Query;
-use super::signing_key::{Scope, SigningKey, TERMINATOR};
+use super::signing_key::{Scope, SigningKeys, TERMINATOR};
 use super::time::AmzDate;
 use super::{CLOCK_SKEW_MAX, KMS, SignatureFault, Verifier};
 use super::{canonical, check_date, check_signed_headers, signature};
@@ -72,6 +72,7 @@ impl SignedRequest {
 
     /// Checks a request as a Region would: signed headers, date, scope and signature. The Region of the
     /// scope and the session token are left to the caller and the Region. `any` is the name of any Region.
+    /// `derived` caches the signing keys of this secret, and of no other.
     ///
     /// # Errors
     /// [`SignatureFault`].
@@ -80,6 +81,7 @@ impl SignedRequest {
         parts: &Parts,
         body: &[u8],
         secret: &SecretAccessKey,
+        derived: &SigningKeys,
         any: &RegionName,
         now: Timestamp,
     ) -> Result<(), SignatureFault> {
@@ -90,7 +92,8 @@ impl SignedRequest {
         check_date(&presented, verifier.window().skew, now)?;
         let [_, date, _, service, terminator] = presented.scope.parts();
         let has_scope = (date, service, terminator) == (presented.stamp.date(), self.signing_name(), TERMINATOR);
-        let expected = self.calculate(parts, body, secret).filter(|_| has_scope).ok_or(SignatureFault::Mismatch)?;
+        let expected =
+            self.calculate(parts, body, secret, derived).filter(|_| has_scope).ok_or(SignatureFault::Mismatch)?;
         verify_slices_are_equal(&expected, presented.signature.as_bytes()).map_err(|_other| SignatureFault::Mismatch)
     }
 
@@ -106,7 +109,7 @@ impl SignedRequest {
         let scope = format!("{}/{}/{region}/{}/{TERMINATOR}", self.access_key, self.stamp.date(), self.signing_name());
         let start = format!("{ALGORITHM} Credential={scope}, SignedHeaders={}, Signature=", names.join(";"));
         parts.headers.insert(AUTHORIZATION, HeaderValue::from_str(&start).ok()?);
-        let signature = self.calculate(&parts, body, secret)?;
+        let signature = self.calculate(&parts, body, secret, &SigningKeys::default())?;
         parts.headers.insert(AUTHORIZATION, HeaderValue::from_bytes(&[start.as_bytes(), &signature].concat()).ok()?);
         Some(parts)
     }
@@ -117,11 +120,17 @@ impl SignedRequest {
     }
 
     /// Returns the signature that belongs to the scope and the signed headers which a request presents.
-    fn calculate(&self, parts: &Parts, body: &[u8], secret: &SecretAccessKey) -> Option<[u8; 64]> {
+    fn calculate(
+        &self,
+        parts: &Parts,
+        body: &[u8],
+        secret: &SecretAccessKey,
+        derived: &SigningKeys,
+    ) -> Option<[u8; 64]> {
         let query = Query::parse(parts.uri.query().unwrap_or_default());
         let presented = Presented::find(parts, &query, Some(CLOCK_SKEW_MAX)).ok()?;
         let [_, _, region, ..] = presented.scope.parts();
-        let key = SigningKey::derive(secret, Scope { date: &presented.stamp, region, service: self.signing_name() });
+        let key = derived.get_or_derive(secret, Scope { date: &presented.stamp, region, service: self.signing_name() });
         signature(&key, &presented, &canonical::hash(parts, &query, &presented, body)?)
     }
 }
@@ -141,7 +150,14 @@ mod tests {
 
     fn verify(request: http::Request<Vec<u8>>, now: u64) -> Result<(), SignatureFault> {
         let (parts, body) = request.into_parts();
-        SignedRequest::of(&parts).unwrap().verify(&parts, &body, &secret(), &europe(), Timestamp::from_millis(now))
+        SignedRequest::of(&parts).unwrap().verify(
+            &parts,
+            &body,
+            &secret(),
+            &SigningKeys::default(),
+            &europe(),
+            Timestamp::from_millis(now),
+        )
     }
 
     #[test]
