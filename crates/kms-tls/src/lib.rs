@@ -124,6 +124,8 @@ pub fn api_server_config(
         .with_single_cert(chain, key)
         .map_err(TlsError::Unusable)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // Each resumed connection gets a new ticket, so a second one only costs time and a place in the cache.
+    config.send_tls13_tickets = 1;
     Ok(Arc::new(config))
 }
 
