@@ -146,7 +146,10 @@ class Region:
             return str(connection.send("CreateKey", {}).json["KeyMetadata"]["KeyId"])
 
         keys = for_each(self.cluster, US, range(KEYS), created)
-        return self._send([self._encrypt(key, self.administrator) for key in keys])
+        requests = [self._encrypt(key, self.administrator) for key in keys]
+        # The first use of a key loads its material and is stored.
+        self._send(requests)
+        return self._send(requests)
 
     def new_connections(self) -> float:
         request = self._encrypt(self.key, self.administrator)
