@@ -153,14 +153,22 @@ struct RawRole<'a> {
 #[serde(rename_all = "camelCase")]
 struct RawParameters<'a> {
     #[serde(borrow)]
-    key_id: Option<Text<'a>>,
+    key_id: Option<KeyName<'a>>,
     #[serde(borrow)]
-    source_key_id: Option<Text<'a>>,
+    source_key_id: Option<KeyName<'a>>,
     #[serde(borrow)]
-    destination_key_id: Option<Text<'a>>,
+    destination_key_id: Option<KeyName<'a>>,
     #[serde(borrow)]
-    target_key_id: Option<Text<'a>>,
+    target_key_id: Option<KeyName<'a>>,
     request_metadata: Option<serde_json::Value>,
+}
+
+/// A record has the parameters as the caller has sent them, with any type.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+enum KeyName<'a> {
+    Text(#[serde(borrow)] Text<'a>),
+    OtherType(serde::de::IgnoredAny),
 }
 
 #[derive(Debug, Deserialize)]
@@ -299,12 +307,25 @@ impl<'a> RawEvent<'a> {
 
     /// Returns the ARNs of the resources, and the names with which the caller or the Region has named keys.
     fn key_names(&self) -> impl Iterator<Item = &str> {
-        let parameters = self.parameters.iter().flat_map(|parameters| {
+        let parameters = self.key_parameters().filter_map(|name| match name {
+            KeyName::Text(text) => Some(text),
+            KeyName::OtherType(_) => None,
+        });
+        let details = self.details.iter().filter_map(|details| details.key_id.as_ref());
+        let resources = self.resources.iter().map(|resource| &resource.arn);
+        resources.chain(parameters).chain(details).map(|name| &**name)
+    }
+
+    fn key_parameters(&self) -> impl Iterator<Item = &KeyName<'a>> {
+        let members = self.parameters.iter().flat_map(|parameters| {
             [&parameters.key_id, &parameters.source_key_id, &parameters.destination_key_id, &parameters.target_key_id]
         });
-        let details = self.details.iter().map(|details| &details.key_id);
-        let resources = self.resources.iter().map(|resource| &resource.arn);
-        resources.chain(parameters.chain(details).flatten()).map(|name| &**name)
+        members.flatten()
+    }
+
+    /// Returns whether the caller has sent something else than a text as the name of a key.
+    pub(crate) fn has_mistyped_key_name(&self) -> bool {
+        self.key_parameters().any(|name| matches!(name, KeyName::OtherType(_)))
     }
 
     /// Returns whether the caller has this name, or is a session of this role.

@@ -19,6 +19,8 @@ pub(crate) struct Fields {
     /// What it means for a forecast.
     pub(crate) call: ReadLine,
     pub(crate) key_request: Option<KeyRequest>,
+    /// The format of summaries leaves out a record with a key's name of another type. Every search reads its block.
+    pub(crate) is_summarised: bool,
 }
 
 impl Fields {
@@ -36,7 +38,13 @@ impl Fields {
     fn new(event: &RawEvent<'_>, call: ReadLine) -> Self {
         let mut terms = Vec::with_capacity(USUAL_TERMS);
         event.add_terms(&mut terms);
-        Self { time: event.time(), terms, call, key_request: event.key_request() }
+        Self {
+            time: event.time(),
+            terms,
+            call,
+            key_request: event.key_request(),
+            is_summarised: !event.has_mistyped_key_name(),
+        }
     }
 }
 

@@ -57,7 +57,7 @@ impl<W: Write> Summariser<W> {
         self.end_blocks_before(block_of(self.piece_length))?;
         self.piece_length += length(line.len()) + 1;
 
-        if let Some(fields) = fields {
+        if let Some(fields) = fields.filter(|fields| fields.is_summarised) {
             self.terms.extend(&fields.terms);
             self.times.include(Times::of(fields.time));
             self.calls.add(&fields.call, line, fields.time);

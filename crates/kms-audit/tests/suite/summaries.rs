@@ -1,6 +1,6 @@
 //! Summaries: searches give the same answers with them and read less, and verification finds a wrong one.
 
-use crate::fixture::{DAY, DAY_ONE, Node, account, alice, append, decrypt, region, uuid, wait_until};
+use crate::fixture::{DAY, DAY_ONE, Node, account, alice, append, decrypt, key_arn, region, uuid, wait_until};
 use crate::pieces::{append_all, found, wait_until_closed};
 use kms_audit::{
     ApiCall, AttributeKey, Elements, Filter, Flaw, Found, HistoryQuery, Identity, LookupAttribute, Member,
@@ -216,6 +216,45 @@ fn the_writer_builds_the_same_summaries_as_a_start_that_parses_the_files() {
     for name in names {
         assert!(written.volume.read(&name) == parsed.volume.read(&name), "{name}");
     }
+}
+
+#[test]
+fn a_request_with_a_number_as_the_name_of_a_key_is_found_and_counted() {
+    let node = crate::pieces::node();
+    let log = node.open();
+    let arn = key_arn("eu-west-1");
+    let members = [Member::KEY_ID, Member::SOURCE_KEY_ID, Member::DESTINATION_KEY_ID, Member::TARGET_KEY_ID];
+    for (number, member) in (0..).zip(members) {
+        let call = ApiCall {
+            event_id: uuid(number),
+            request_id: uuid(number),
+            time: time(number),
+            operation: Operation::kms("Decrypt"),
+            identity: Identity::User(alice()),
+            origin: RequestOrigin { address: "192.0.2.7", user_agent: "aws-cli/2.31", tls: None },
+            outcome: Outcome::Success,
+            parameters: &Elements::new().number(member, 5),
+            response: &Elements::new(),
+            additional: &Elements::new(),
+            resources: &[Resource { arn: &arn.to_string(), account: account() }],
+            recipient: Some(account()),
+            decision: None,
+            control_log_index: None,
+        };
+        append(&log, call.record(&region("eu-west-1")));
+    }
+    append(&log, decrypt(4, DAY_ONE + DAY));
+    wait_until_closed(&node);
+
+    assert_eq!(search(&node, &Filter { key: Some(arn.key_id), ..Filter::default() }).len(), 5);
+    let mut requests = 0;
+    log.key_requests(|| Ok(node.files()), None, usize::MAX, |_, count| requests += count).unwrap();
+    assert_eq!(requests, 5);
+    assert!(node.verify().is_clean());
+
+    // Stored summaries mark the block of such a record with the widest period, and verification compares that.
+    let summary = node.volume.read(&summary_names(&node.volume)[0]).unwrap();
+    assert_eq!(summary[16..32], *[0, u64::MAX].map(u64::to_le_bytes).as_flattened());
 }
 
 #[test]
