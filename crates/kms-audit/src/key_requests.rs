@@ -2,8 +2,8 @@
 //! such as the requests before a crash.
 
 use crate::event::RawEvent;
-use crate::log_files::{LineKind, Lines, LogFiles, unless_missing};
-use crate::{Cursor, Day};
+use crate::log_files::{LineKind, Lines, LogFiles, Mark, unless_missing};
+use crate::{Chain, Cursor, Day};
 use kms_types::Timestamp;
 use smol_str::SmolStr;
 use std::collections::HashMap;
@@ -114,7 +114,7 @@ impl RecentRequests {
 }
 
 /// Passes the successful requests with keys between two positions to `see`, until `lines_max` lines are read. Without
-/// `from`, starts with the oldest day. Skips lines that are no records, pieces that were removed, and the rest of a piece
+/// `from`, starts with the oldest day. Skips lines that are no unaltered records, pieces that were removed, and the rest of a piece
 /// whose compressed file is damaged.
 ///
 /// # Errors
@@ -130,6 +130,7 @@ pub fn read_key_requests(
         return Ok(ReadTo::OtherLog);
     }
 
+    let chain = Chain::new(files.log().clone());
     let (mut cursor, mut read) = (from, 0);
     for &piece in from.map_or(files.pieces(), |from| files.pieces_from(from)) {
         let day = piece.day;
@@ -153,7 +154,9 @@ pub fn read_key_requests(
 
             read += 1;
             cursor = Some(line_end);
-            if let Some(request) = RawEvent::parse(line.bytes).and_then(|event| event.key_request()) {
+            if Mark::of(&chain, day, &line).is_some()
+                && let Some(request) = RawEvent::parse(line.bytes).and_then(|event| event.key_request())
+            {
                 see(&request);
             }
         }

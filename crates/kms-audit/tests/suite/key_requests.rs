@@ -92,3 +92,13 @@ fn a_damaged_day_does_not_prevent_the_reading_of_later_ones() {
     assert!(matches!(part.to, ReadTo::End(_)), "{part:?}");
     assert_eq!(part.requests, 100);
 }
+
+#[test]
+fn an_edited_record_is_not_counted() {
+    let node = Node::written("eu-west-1", 10);
+    let name = node.files().name(node.files().days()[0]);
+    let text = String::from_utf8(node.volume.read(&name).unwrap()).unwrap();
+    node.volume.put(&name, text.replacen("Decrypt", "Encrypt", 1).as_bytes());
+
+    assert_eq!(next_part(&node, &node.open(), None, usize::MAX).requests, 9);
+}
