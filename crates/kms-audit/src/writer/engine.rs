@@ -254,6 +254,7 @@ impl Engine {
         let (volume, last, day) = (&*self.ports.volume, self.head.sequence, file.piece().day);
         self.head_file.lock().unwrap_or_else(PoisonError::into_inner).keep_name(volume)?;
         let is_whole = file.replace(volume, self.chain.log(), last)?;
+        self.piece = file.piece();
         // The journal may have been removed too, and the new file has its records.
         self.journal.release();
         self.journal.reconsider();

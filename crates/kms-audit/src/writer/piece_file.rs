@@ -102,15 +102,18 @@ impl PieceFile {
         Ok(last != [b'\n'])
     }
 
-    /// Continues in a new file with the records that can still be read. Returns whether those are all. `mark` is the last
-    /// sequence number.
+    /// Continues in a new file with the records that can still be read. Returns whether those are all; otherwise this is
+    /// the next piece from now on. `mark` is the last sequence number.
     pub(super) fn replace(&mut self, volume: &dyn Volume, log: &LogName, mark: u64) -> io::Result<bool> {
         // Nothing depends on that sync any more, but its thread must not store a position in the former file later.
         self.await_sync().unwrap_or_default();
         let remains = Remains { file: &*self.file, synced: self.synced, journaled: &self.journaled };
-        let length = taken::replace(volume, &plain_file(log.region(), self.piece), &remains, mark)?;
-        let is_whole = length == self.end();
-        *self = Self { ends_line: true, ..Self::open(volume, log, self.piece, length, Vec::new())? };
+        let next = Piece { start: self.piece.start + self.synced, ..self.piece };
+        let [name, next_name] = [self.piece, next].map(|piece| plain_file(log.region(), piece));
+        let is_whole = taken::replace(volume, [&name, &next_name], &remains, mark)?;
+
+        let (piece, synced) = if is_whole { (self.piece, self.end()) } else { (next, length(&self.journaled)) };
+        *self = Self { ends_line: true, ..Self::open(volume, log, piece, synced, Vec::new())? };
         Ok(is_whole)
     }
 

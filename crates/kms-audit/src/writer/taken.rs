@@ -1,8 +1,9 @@
 //! Replaces the day's file after another program has deleted, renamed or truncated it, as logrotate does.
 //!
-//! The writer still has the file open, so after a deletion or a renaming it can write the records again.
+//! The writer still has the file open, so after a deletion or a renaming it can write the records again. If some are
+//! lost, the later ones keep their offsets in a new piece: readers see a gap only where the names and lengths of pieces show it.
 
-use crate::compression::PART_SUFFIX;
+use crate::compression::{PART_SUFFIX, write_durably};
 use crate::{Volume, VolumeFile};
 use kms_types::Timestamp;
 use std::io;
@@ -33,22 +34,40 @@ pub(super) struct Remains<'a> {
     pub(super) journaled: &'a [u8],
 }
 
-/// Writes a durable file with this name from the remains, and returns its length. `mark` distinguishes the name under
-/// which records stay that the new file lacks.
-pub(super) fn replace(volume: &dyn Volume, name: &str, remains: &Remains<'_>, mark: u64) -> io::Result<u64> {
+/// Writes durable files from the remains, and returns whether the file `name` has all records again. Otherwise it ends before
+/// the lost ones, and the file `next_name` has those of the journal. `mark` distinguishes the name under which records stay
+/// that the new file lacks.
+pub(super) fn replace(
+    volume: &dyn Volume,
+    [name, next_name]: [&str; 2],
+    remains: &Remains<'_>,
+    mark: u64,
+) -> io::Result<bool> {
     let part = format!("{name}{PART_SUFFIX}");
     volume.remove(&part)?;
     let mut new = volume.open_or_create(&part)?;
     let fits = remains.synced <= COPY_BYTES_MAX && remains.synced <= volume.free()? / 2;
     let copied = if fits { copy_lines(remains, &mut *new)? } else { 0 };
-    new.write_at(remains.journaled, copied)?;
-    new.sync()?;
-    if copied < remains.synced && begins_with_record(volume, name)? {
-        volume.rename(name, &format!("{name}.before-{mark}"))?;
+
+    let is_whole = copied == remains.synced;
+    if is_whole {
+        new.write_at(remains.journaled, copied)?;
+    } else {
+        write_durably(volume, next_name, |_, next| next.write_at(remains.journaled, 0).and_then(|()| next.sync()))?;
+        if begins_with_record(volume, name)? {
+            volume.rename(name, &format!("{name}.before-{mark}"))?;
+        }
     }
-    volume.rename(&part, name)?;
+    new.sync()?;
+
+    if is_whole || copied > 0 {
+        volume.rename(&part, name)?;
+    } else {
+        volume.remove(&part)?;
+        volume.remove(name)?;
+    }
     volume.sync_names()?;
-    new.length()
+    Ok(is_whole)
 }
 
 /// Copies the complete lines up to the place of a truncation, which later writes have filled with zeros. Returns their

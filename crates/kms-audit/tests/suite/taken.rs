@@ -1,7 +1,11 @@
 //! Another program deletes, renames or truncates the file that is being written.
 
 use crate::fixture::{DAY_ONE, Node, append, decrypt, log, number, wait_until};
-use kms_audit::{AuditLog, DiskVolume, Filter, Follower, LogFiles, PageBounds, Search, WriterPorts};
+use crate::layout::catalogue;
+use crate::pieces::wait_until_closed;
+use kms_audit::{
+    AuditLog, DiskVolume, Entry, Filter, Follower, LogFiles, PageBounds, Search, Sequences, Volume as _, WriterPorts,
+};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,6 +66,36 @@ fn no_later_record_is_lost_the_fault_is_recorded_and_the_log_opens_again() {
         let bounds = PageBounds { records: 100, bytes: usize::MAX, lines: 100 };
         let followed = follower.read(&files(directory.path()), u64::MAX, bounds).unwrap().lines;
         assert_eq!(followed.len(), events.iter().filter(|event| event.head > before).count(), "change {at}");
+    }
+}
+
+#[test]
+fn a_search_that_skips_blocks_names_the_records_that_a_truncation_has_removed() {
+    for kept_records in [0, 1] {
+        let mut node = crate::pieces::node();
+        node.options.journal_bytes = 0;
+        let writer = node.open();
+        let mut last = append(&writer, decrypt(0, DAY_ONE));
+        let open_lines = || {
+            let name = node.files().name(*node.files().pieces().last().unwrap());
+            let text = String::from_utf8(node.volume.read(&name).unwrap_or_default()).unwrap();
+            (name, text.split_inclusive('\n').map(str::len).collect::<Vec<_>>())
+        };
+        while node.files().pieces().len() < 2 || open_lines().1.len() < 2 {
+            last = append(&writer, decrypt(last.sequence, DAY_ONE));
+        }
+
+        let (name, lengths) = open_lines();
+        let kept: usize = lengths[..kept_records].iter().sum();
+        node.volume.open_or_create(&name).unwrap().set_length(kept as u64).unwrap();
+        (100..110).for_each(|number| _ = append(&writer, decrypt(number, DAY_ONE)));
+        wait_until_closed(&node);
+
+        let history = Arc::new(catalogue(Some(&node), &[]).history(&log(), None, None).unwrap());
+        let by_nobody = Filter { principal: Some("nobody".to_owned()), ..Filter::default() };
+        let gap_in = |entry| if let Ok(Entry::Gap(gap)) = entry { Some(gap.records) } else { None };
+        let gaps: Vec<_> = history.read(&by_nobody, None).filter_map(gap_in).collect();
+        assert_eq!(gaps, [Sequences { first: last.sequence - 1 + kept_records as u64, last: last.sequence }]);
     }
 }
 
