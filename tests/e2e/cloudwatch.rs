@@ -5,7 +5,7 @@ use aws_sdk_cloudwatch::Client;
 use aws_sdk_cloudwatch::error::ProvideErrorMetadata as _;
 use aws_sdk_cloudwatch::primitives::DateTime;
 use aws_sdk_cloudwatch::types::{Dimension, DimensionFilter, Statistic};
-use meridian_tests::{Cluster, EU, US, aws, keys};
+use meridian_tests::{Cluster, EU, US, aws, eventually, keys};
 use std::time::{Duration, SystemTime};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -70,4 +70,23 @@ async fn figures_agree_with_the_requests_across_a_crash() {
     assert_eq!(names, ["NumberOfDecryptCalls", "NumberOfEncryptRequests"]);
     let refused = client.list_dashboards().send().await.unwrap_err();
     assert_eq!(refused.code(), Some("InvalidAction"));
+}
+
+#[tokio::test]
+async fn requests_stay_counted_after_their_records_were_archived_and_the_node_has_crashed() {
+    let mut cluster = Cluster::start();
+    let key_id = keys::create(&cluster.direct(US)).await;
+    let file = cluster.region_dir(US).join("data/key-figures");
+    let first = eventually("the figures are saved", || async { std::fs::read(&file).ok() }).await;
+    keys::encrypt(&cluster.direct(US), &key_id, b"x").await;
+
+    let archive = tempfile::tempdir().unwrap();
+    let command = ["audit", "archive", "--out", archive.path().to_str().unwrap(), "--keep-days", "0"];
+    drop(cluster.cli_async(&command).await.done());
+    eventually("they are saved again", || async { (std::fs::read(&file).unwrap() != first).then_some(()) }).await;
+
+    cluster.kill();
+    cluster.start_again();
+    let client = aws::cloud_watch(&format!("http://{}", cluster.api(US)), US);
+    assert_eq!(requests(&client, US, &key_id, "Encrypt").await, 1.0);
 }

@@ -74,6 +74,7 @@ impl CountedRequests {
     /// Follows the audit log until shutdown.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         let mut saved = Instant::now();
+        let mut saved_to = self.position().await;
         loop {
             let began = Instant::now();
             let counted = tokio::select! {
@@ -88,7 +89,8 @@ impl CountedRequests {
                     None
                 }
             };
-            if saved.elapsed() >= SAVE_INTERVAL {
+            if saved.elapsed() >= SAVE_INTERVAL || self.log_begins_after(saved_to).await {
+                saved_to = self.position().await;
                 self.save().await;
                 saved = Instant::now();
             }
@@ -97,6 +99,18 @@ impl CountedRequests {
                 () = Self::pause(rest) => {}
             }
         }
+    }
+
+    /// Returns the position in the log up to which requests are counted.
+    async fn position(&self) -> Option<Cursor> {
+        self.figures.lock().await.position.as_ref().and_then(cursor)
+    }
+
+    /// Returns whether records after a position were archived or have expired, so that no start could count them again.
+    async fn log_begins_after(&self, position: Option<Cursor>) -> bool {
+        let audit = Arc::clone(&self.audit);
+        let oldest = spawn_blocking(move || audit.files().ok()?.pieces().first().copied()).await.ok().flatten();
+        oldest.map(|piece| Cursor { day: piece.day, offset: piece.start }) > position
     }
 
     /// Counts and saves what the log has at the end of the node. What is left out is counted after the next start.
