@@ -75,7 +75,7 @@ fn print(accepted: &[(&RegionName, AcceptRestoredResponse)], format: Format) -> 
 }
 
 /// Accepts the stores of a development cluster whose whole directory is a copy: only its owner could have newer data.
-/// Answers whether that was so.
+/// A minority of its Regions may have lost their disks. Answers whether that was so.
 ///
 /// # Errors
 /// Fails when the cluster cannot be called, or a Region does not accept its store.
@@ -85,9 +85,14 @@ pub(crate) async fn accept_copied_cluster(port: u16) -> anyhow::Result<bool> {
     for region in client.regions() {
         match client.status_of(region).await {
             Ok(status) if status.doubt == OLDER_STORE => plan.push((region, status)),
+            Ok(status) if status.last_log_index == 0 => {}
             Ok(_) | Err(_) => return Ok(false),
         }
     }
+    if plan.len() <= client.regions().count() / 2 {
+        return Ok(false);
+    }
+
     for region in newest_first(plan) {
         let mut operator = client.operator(region)?;
         client.change(region, operator.accept_restored(AcceptRestoredRequest {})).await?;
