@@ -149,14 +149,16 @@ async fn restore_level_6_after(mishap: impl AsyncFnOnce(&Cluster)) {
     mishap(&cluster).await;
     cluster.chaos(&["restart", US]).await;
     let (backup, identity) = (kept("us-east-1.backup"), kept("backup-keys/identity.key"));
-    drop(cluster.cli_async(&["restore", &backup, "--identity", &identity, "--to", US, "--yes"]).await.done());
-    accept_backup_without_position(&cluster).await;
+    restore_without_position(&cluster, &backup, &identity).await;
     all_decrypt().await;
 }
 
 /// A backup from before 0.4 cannot show that it is complete. So the Region waits for an operator if it has reported a position,
 /// which it does within a second after the migration.
-pub(crate) async fn accept_backup_without_position(cluster: &Cluster) {
+pub(crate) async fn restore_without_position(cluster: &Cluster, source: &str, identity: &str) {
+    let restored = cluster.cli_async(&["restore", source, "--identity", identity, "--to", US, "--yes"]).await;
+    let waits = restored.stderr.contains("the folder is restored, but us-east-1 is still incomplete");
+    assert!(restored.code == 0 || waits, "{restored:?}");
     drop(cluster.cli_async(&["region", "stop-waiting", US, "--yes"]).await.done());
 }
 

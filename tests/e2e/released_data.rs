@@ -1,6 +1,6 @@
 //! Everything that versions 0.3 to 0.6 have stored stays usable: after the migration or the upgrade, and from their backups.
 
-use crate::earlier_data::{accept_backup_without_position, vectors};
+use crate::earlier_data::{restore_without_position, vectors};
 use crate::lost_disk::lose_disk;
 use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::KeyState;
@@ -200,11 +200,11 @@ async fn restores_from(name: &str, source: &str, identity: &str) {
     assert!(unpack.current_dir(&original).status().unwrap().success());
     let source = original.path().join(source);
 
-    released
-        .does(&["restore", source.to_str().unwrap(), "--identity", &released.path(identity), "--to", US, "--yes"])
-        .await;
+    let (source, identity) = (source.to_str().unwrap(), released.path(identity));
     if name == VERSION_0_3 {
-        accept_backup_without_position(&released.cluster).await;
+        restore_without_position(&released.cluster, source, &identity).await;
+    } else {
+        released.does(&["restore", source, "--identity", &identity, "--to", US, "--yes"]).await;
     }
     released.check_everything().await;
 }
