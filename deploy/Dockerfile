@@ -1,6 +1,6 @@
 # The image of a node: docker build -f deploy/Dockerfile -t meridian .
 # docs/containers.md describes it. Both base images must be of the same Debian release.
-ARG RUST_IMAGE=rust:1.95.0-bookworm
+ARG RUST_IMAGE=rust:1.100.1-bookworm
 ARG DEBIAN_IMAGE=debian:bookworm-slim
 
 FROM ${RUST_IMAGE} AS build

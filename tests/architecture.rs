@@ -2,7 +2,6 @@
 //!
 //! A new dependency between crates, or a second user of a heavy library, changes the architecture: add it to the tables
 //! here, and to ARCHITECTURE.md with its reason.
-#![expect(clippy::unwrap_used, reason = "a step that fails is the result of the test")]
 
 mod links;
 mod rows;

@@ -38,7 +38,7 @@ build_once() {
 }
 
 # Runs Cargo, and prints the files of the libraries that it has built or reused.
-libraries_of() { cargo "$@" --message-format json-render-diagnostics | grep -oE 'deps/[^/"]+\.(rlib|so)' | sort -u; }
+libraries_of() { cargo "$@" --message-format json-render-diagnostics | grep -oE 'build/[^"]+\.(rlib|so)' | sort -u; }
 
 # Runs the other end-to-end tests, and whole Raft clusters on a paused clock.
 # Run it after a change of a node or a command.

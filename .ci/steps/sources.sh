@@ -1,9 +1,6 @@
 # shellcheck shell=bash
 # Steps that check the sources, the libraries and the pages without running the program.
 
-# The first version for which conda-forge has the standard library of macOS on arm64.
-readonly MACOS_RUST=1.96.0
-
 # Checks the format of the Rust code.
 # Run it before a commit.
 step_format() {
@@ -67,18 +64,17 @@ step_manual() {
 }
 
 # Checks that the program compiles for macOS on arm64. Takes 8 min the first time.
-# Run it after a change of a system call or a dependency. Needs micromamba.
+# Run it after a change of a system call or a dependency. Needs rustup.
 step_macos() {
   local tools
   tools=$(realpath -m "$WORK/macos")
   if [ ! -x "$tools/zig/bin/cargo-zigbuild" ]; then
     rm -rf "$tools"
-    micromamba create --yes --quiet --prefix "$tools/rust" --channel conda-forge \
-      "rust=$MACOS_RUST" "rust-std-aarch64-apple-darwin=$MACOS_RUST"
     python3 -m venv "$tools/zig"
     "$tools/zig/bin/pip" install --quiet --disable-pip-version-check ziglang==0.17.1 cargo-zigbuild==0.24.1
   fi
+  rustup target add aarch64-apple-darwin
   # Zig compiles the libraries' C code, because it has the headers of macOS. Nothing is linked or run.
-  PATH=$tools/rust/bin:$tools/zig/bin:$PATH CARGO_TARGET_DIR=$tools/target \
+  PATH=$tools/zig/bin:$PATH CARGO_TARGET_DIR=$tools/target \
     cargo-zigbuild check --locked --target aarch64-apple-darwin
 }

@@ -31,7 +31,7 @@ jobs:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04-arm
     # The same C library as in the image's build, so that the wheel needs no later one.
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6

@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The steps install Debian's packages, make namespaces, and mount FUSE file systems and loop devices.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init --cgroupns=host
       volumes:
         - /dev:/dev

@@ -1,7 +1,6 @@
 //! Faults on real processes: outages under load, `kill -9` at random times, partitions, slow links, lost disks, older
 //! copies of data, clock jumps. The results are checked from the clients' point of view, with histories and registers,
 //! never with the product's own code.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 mod audit;
 mod authority;

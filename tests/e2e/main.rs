@@ -1,5 +1,4 @@
 //! End-to-end tests: real processes on free ports, used with the AWS SDK and the command line.
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 mod api_names;
 mod attestation;

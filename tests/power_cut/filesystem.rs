@@ -15,9 +15,9 @@ use std::{
 };
 
 use fuser::{
-    BackgroundSession, BsdFileFlags, Config, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, LockOwner, MountOption, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    BackgroundSession, Config, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner,
+    Mode, MountOption, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 use rustix::io::Errno;
 
@@ -156,10 +156,6 @@ fn attributes(number: u64, node: &Node) -> FileAttr {
     }
 }
 
-fn permissions(mode: u32) -> u16 {
-    u16::try_from(mode & 0o7777).expect("twelve bits")
-}
-
 fn offset(offset: u64) -> usize {
     usize::try_from(offset).expect("a file fits into memory")
 }
@@ -171,9 +167,9 @@ impl PowerCutFs {
         self.0.lock().unwrap().change(change)
     }
 
-    fn create_node(&self, parent: u64, name: &OsStr, mode: u32, content: Content) -> Result<FileAttr, Errno> {
+    fn create_node(&self, parent: u64, name: &OsStr, mode: Mode, content: Content) -> Result<FileAttr, Errno> {
         let mut disk = self.0.lock().unwrap();
-        let node = Node { mode: permissions(mode), content };
+        let node = Node { mode: mode.bits(), content };
         let number = disk.change(|image| image.create(parent, name, node))?;
         disk.attributes(number)
     }
@@ -229,27 +225,17 @@ impl Filesystem for PowerCutFs {
         &self,
         _: &Request,
         INodeNo(number): INodeNo,
-        mode: Option<u32>,
-        _: Option<u32>,
-        _: Option<u32>,
-        size: Option<u64>,
-        _: Option<TimeOrNow>,
-        _: Option<TimeOrNow>,
-        _: Option<SystemTime>,
+        changes: SetAttr,
         _: Option<FileHandle>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<SystemTime>,
-        _: Option<BsdFileFlags>,
         _: bool,
         reply: ReplyAttr,
     ) {
         let mut disk = self.0.lock().unwrap();
         let changed = disk.change(|image| {
-            if let Some(mode) = mode {
-                image.set_mode(number, permissions(mode))?;
+            if let Some(mode) = changes.mode {
+                image.set_mode(number, mode.bits())?;
             }
-            match size {
+            match changes.size {
                 Some(size) => image.resize(number, usize::try_from(size).or(Err(Errno::FBIG))?),
                 None => Ok(()),
             }
@@ -262,9 +248,10 @@ impl Filesystem for PowerCutFs {
         _: &Request,
         INodeNo(parent): INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
+        mode: Mode,
+        umask: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let content = Content::Directory(DirectoryContent::default());
@@ -276,11 +263,12 @@ impl Filesystem for PowerCutFs {
         _: &Request,
         INodeNo(parent): INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        _: i32,
+        mode: Mode,
+        umask: Mode,
+        _: OpenFlags,
         _: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let content = Content::File(FileContent::default());

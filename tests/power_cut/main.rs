@@ -1,6 +1,5 @@
 //! Power cuts under a writing load. A process writes to a store on a file system that loses unsynced data. The power is
 //! cut at a random request, and the store is opened with the remaining data.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 #![expect(clippy::print_stderr, reason = "prints the seed and the figures of a run")]
 
 mod filesystem;

@@ -1,6 +1,5 @@
 //! The process that is killed by the cut. It writes to a store from several threads, and prints a line for each
 //! acknowledged batch. `store-writer DIRECTORY barrier|danger-no-barrier|import|cleaning`
-#![expect(clippy::expect_used, reason = "a test program")]
 
 mod history;
 

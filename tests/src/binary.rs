@@ -24,13 +24,11 @@ fn built() -> PathBuf {
     binary
 }
 
-/// Returns `target/<profile>`, from `target/<profile>/deps/<test>` or `target/<profile>/<binary>`.
+/// Returns `target/<profile>`: the directory above this program in which Cargo keeps its lock.
 pub(crate) fn profile_directory() -> PathBuf {
     let executable = std::env::current_exe().expect("the test has a file");
-    let directory = executable.parent().expect("the test's file is in a directory");
-    let directory =
-        if directory.ends_with("deps") { directory.parent().expect("deps has a parent") } else { directory };
-    directory.to_owned()
+    let directory = executable.ancestors().find(|directory| directory.join(".cargo-lock").exists());
+    directory.expect("the test's file is in Cargo's target directory").to_owned()
 }
 
 /// Returns whether the binary is newer than its inputs: the sources and manifests of all crates, and the lock file.

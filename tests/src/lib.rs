@@ -2,12 +2,7 @@
 //! inspection of the data on disk. Used by `e2e`, `chaos` and the measurements; never shipped.
 //!
 //! Only `offline` and `saved`, which open the store of a stopped Region, know anything about the product's internals.
-#![expect(
-    clippy::expect_used,
-    clippy::panic,
-    clippy::missing_panics_doc,
-    reason = "a failed step of a test is its result"
-)]
+#![expect(clippy::missing_panics_doc, reason = "a failed step of a test is its result")]
 
 pub mod authority;
 pub mod aws;
@@ -35,6 +30,10 @@ pub mod search;
 pub mod sigv4;
 pub mod skipping;
 pub mod waiting;
+
+// Only `power_cut` needs this crate, but a dev-dependency cannot be optional.
+#[cfg(feature = "slow")]
+use fuser as _;
 
 pub use aws::{Kms, Refusal, blob, refused};
 pub use cluster::{AP, Cluster, ClusterOptions, EU, REGIONS, Shared, US};

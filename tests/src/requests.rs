@@ -1,5 +1,4 @@
 //! Many requests on blocking connections. They are signed in advance, so that the client takes little of the machine.
-#![expect(clippy::unwrap_used, reason = "a failed step ends the measurement")]
 
 use crate::Cluster;
 use crate::sigv4::{self, Signer};

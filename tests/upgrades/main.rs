@@ -3,7 +3,6 @@
 //! all releases are migrated.
 //!
 //! This suite has no libtest harness, which would count a suite that cannot run as passed.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 mod departure;
 mod former_node;

@@ -27,7 +27,7 @@ impl Day {
     /// Returns the first instant of the day.
     #[must_use]
     pub fn start(self) -> Timestamp {
-        let start = self.0.to_zoned(TimeZone::UTC).map_or(0, |start| start.timestamp().as_millisecond());
+        let start = self.0.to_zoned_datetime(TimeZone::UTC).map_or(0, |start| start.timestamp().as_millisecond());
         Timestamp::from_millis(u64::try_from(start).unwrap_or_default())
     }
 

@@ -1,7 +1,6 @@
 //! Cost of cryptography per request: one message with a prepared cipher, compared with the setup that the cache saves.
 //! Run with `cargo bench -p kms-crypto`. Compare only results of the same run.
 #![expect(clippy::unwrap_used, reason = "a failed step ends the benchmark")]
-#![expect(missing_docs, reason = "criterion's macros generate an undocumented function")]
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use kms_crypto::{Entropy, EntropyError, KekEpoch, KeyMaterial, MessageCipher, RegionKek, WrapContext};

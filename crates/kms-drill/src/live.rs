@@ -24,7 +24,7 @@ impl Drop for Removed<'_> {
 
 /// Keeps the chart up to date until the future is dropped. A failure to write it does not end the drill.
 pub(crate) async fn draw(stage: &Stage<'_>) -> Infallible {
-    let Some(path) = &stage.settings.live_chart else { return std::future::pending().await };
+    let Some(path) = &stage.settings.live_chart else { std::future::pending::<!>().await };
     let (_removed, next) = (Removed(path), path.with_extension("next"));
     loop {
         tokio::time::sleep(REDRAW_INTERVAL).await;

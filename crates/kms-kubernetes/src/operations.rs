@@ -29,7 +29,7 @@ pub(crate) async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpList
 }
 
 pub(crate) async fn serve(listener: Option<TcpListener>, plugin: &Plugin, certificate: &Certificate) -> Infallible {
-    let Some(listener) = listener else { return std::future::pending().await };
+    let Some(listener) = listener else { std::future::pending::<!>().await };
     let mut server = kms_http::http_server(CONNECTION_TIMEOUT);
     server.http1().keep_alive(false);
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));

@@ -1,6 +1,5 @@
 //! Cost of a decision. Run with `cargo bench -p kms-policy`; the target is about a microsecond.
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails must stop")]
-#![expect(missing_docs, reason = "criterion's macros generate an undocumented function")]
 
 use criterion::{Criterion, criterion_group, criterion_main};
 use kms_policy::{

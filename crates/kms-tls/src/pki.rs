@@ -310,7 +310,7 @@ fn authority_params(cluster_id: &ClusterId) -> CertificateParams {
 
 /// Sets the validity to a number of years. It begins a day ago, because clocks can differ.
 fn set_validity(params: &mut CertificateParams, years: i32) {
-    let today = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).date();
+    let today = jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).date();
     let start = today.yesterday().unwrap_or(today);
     let month = u8::try_from(start.month()).unwrap_or(1);
     // Not later than the 28th: every year has that day.

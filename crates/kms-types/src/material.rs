@@ -57,8 +57,8 @@ pub(crate) fn parse_hex(value: &str) -> Option<[u8; 32]> {
     };
     let text: &[u8; 64] = value.as_bytes().try_into().ok()?;
     let mut bytes = [0; 32];
-    for (byte, pair) in bytes.iter_mut().zip(text.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+    for (byte, &[high, low]) in bytes.iter_mut().zip(text.as_chunks().0) {
+        *byte = digit(high)? << 4 | digit(low)?;
     }
     Some(bytes)
 }

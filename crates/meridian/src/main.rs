@@ -4,6 +4,8 @@ mod cli;
 mod exit;
 mod output;
 
+// Cargo.toml says why the binary depends on this crate without calling it.
+use heck as _;
 use std::process::ExitCode;
 
 #[global_allocator]

@@ -2,7 +2,6 @@
 //!
 //! Each module is a target. Its `check` panics if the product mishandles an input, and returns whether the product
 //! accepted the input. Its `seeds` returns inputs that the product accepts.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic is what the fuzzer looks for")]
 
 pub mod audit_line;
 pub mod audit_record;

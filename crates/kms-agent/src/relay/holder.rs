@@ -16,12 +16,12 @@ impl Relay {
     ///
     /// # Errors
     /// The outcome of the call in that Region, if it must not be sent.
-    pub(super) async fn confirm_holder(&self, work: &Work, region: usize) -> Result<(), Outcome> {
+    pub(super) async fn confirm_holder(&self, work: &Work, region: usize) -> Result<(), Box<Outcome>> {
         // Only a dry run can show a new replica.
         if self.lack(work, region).is_some() {
             self.rehearse(work, region, Rehearsal::of(work)).await;
             if let Some(cause) = self.lack(work, region) {
-                return Err(Outcome::other_key(cause));
+                return Err(Box::new(Outcome::other_key(cause)));
             }
         }
 
@@ -51,10 +51,10 @@ impl Relay {
     }
 
     /// Sends the call with zeros in place of its plaintext, and checks that the Region finds home's key for it.
-    async fn confirm_by_dry_run(&self, work: &Work, region: usize, named: &Named) -> Result<(), Outcome> {
+    async fn confirm_by_dry_run(&self, work: &Work, region: usize, named: &Named) -> Result<(), Box<Outcome>> {
         let secret = work.secret.clone().ok().flatten();
         let Some(dry_run) = secret.and_then(|secret| Rehearsal::of(work).begin(secret)) else {
-            return Err(Outcome::unanswered(Reply::Failed, "the request cannot be translated".to_owned()));
+            return Err(Box::new(Outcome::unanswered(Reply::Failed, "the request cannot be translated".to_owned())));
         };
 
         let started = Instant::now();
@@ -64,13 +64,14 @@ impl Relay {
             Reply::Served => Ok(()),
             Reply::Invalid if has_named_key => Ok(()),
             // Zeros are no valid signature or MAC. A Region looks at those after it has found a key.
-            Reply::Invalid if outcome.meaning == Meaning::WrongData => {
-                self.check_unreported_alias(work, region, named).await.map_err(Outcome::other_key)
-            }
-            Reply::Invalid | Reply::Refused | Reply::OtherKey => Err(outcome),
+            Reply::Invalid if outcome.meaning == Meaning::WrongData => self
+                .check_unreported_alias(work, region, named)
+                .await
+                .map_err(|cause| Box::new(Outcome::other_key(cause))),
+            Reply::Invalid | Reply::Refused | Reply::OtherKey => Err(Box::new(outcome)),
             Reply::Failed | Reply::Lost | Reply::Unreachable => {
                 self.record_health(work, &self.regions[region], &outcome, started.elapsed());
-                Err(outcome)
+                Err(Box::new(outcome))
             }
         }
     }

@@ -24,7 +24,7 @@ impl Relay {
         if !work.is_check
             && let Err(outcome) = self.confirm_holder(work, region).await
         {
-            return outcome;
+            return *outcome;
         }
         self.translate_and_ask(work, region).await
     }

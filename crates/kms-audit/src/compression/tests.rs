@@ -131,7 +131,7 @@ fn a_writer_that_ends_does_not_wait_for_the_rest_of_a_piece() {
     let (volume, text) = written(20);
     for calls in 0..10 {
         let left = AtomicU32::new(calls);
-        let continues = || left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
+        let continues = || left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
         let closed = ClosedPiece { files: &files(&volume), piece: day().into(), written: None, continues: &continues };
         let error = closed.compress().unwrap_err();
         assert!(matches!(error, NotCompressed::Stopped), "{error}");

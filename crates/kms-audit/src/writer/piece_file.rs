@@ -99,7 +99,7 @@ impl PieceFile {
         let (Some(offset), true) = (self.end().checked_sub(1), self.ends_line) else { return Ok(false) };
         let mut last = [0];
         self.file.read_at(&mut last, offset)?;
-        Ok(last != [b'\n'])
+        Ok(last != *b"\n")
     }
 
     /// Continues in a new file with the records that can still be read. Returns whether those are all; otherwise this is

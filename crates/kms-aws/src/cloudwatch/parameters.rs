@@ -68,7 +68,8 @@ impl TryFrom<Scalar> for Instant {
             Scalar::Text(text) => text,
             Scalar::Flag(_) => return Err("no time"),
         };
-        let local = || text.parse::<jiff::civil::DateTime>().and_then(|time| time.to_zoned(jiff::tz::TimeZone::UTC));
+        let local =
+            || text.parse::<jiff::civil::DateTime>().and_then(|time| time.to_zoned_datetime(jiff::tz::TimeZone::UTC));
         let time = text.parse::<jiff::Timestamp>().or_else(|_no_offset| local().map(|time| time.timestamp()));
         let millis = time.map_err(|_invalid| "no time")?.as_millisecond();
         Ok(Self(Timestamp::from_millis(u64::try_from(millis).unwrap_or_default())))

@@ -15,7 +15,6 @@ impl ControlNode {
     }
 
     /// Stops standing for election. If this node leads, hands leadership to another member and waits for a new leader.
-    #[must_use]
     pub fn resign(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let inner = &self.inner;

@@ -24,7 +24,8 @@ impl Stopping {
     /// Counts a call as in progress until the returned value is dropped. Returns `None` if the call must be refused.
     pub(crate) fn begin_call(&self) -> Option<TaskTrackerToken> {
         // The token comes first, so that `finish_calls` misses no admitted call.
-        Some(self.calls.token()).filter(|_| !self.calls.is_closed())
+        let token = self.calls.token();
+        (!self.calls.is_closed()).then_some(token)
     }
 
     /// Refuses further calls, and waits for those in progress.

@@ -20,7 +20,6 @@ use tower::service_fn;
 pub type HttpReply = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
 
 /// Answers a call of a service or method that does not exist.
-#[must_use]
 pub fn unknown_method() -> HttpReply {
     Box::pin(std::future::ready(Ok(Status::unimplemented("").into_http())))
 }

@@ -202,7 +202,6 @@ impl<'a> AccountDirectory<'a> {
     }
 
     /// Returns the entities of a kind, ordered by name.
-    #[must_use]
     pub fn all(self, kind: EntityKind) -> Box<dyn Iterator<Item = Entity> + 'a> {
         let (state, own) = (self.state(), self.account);
         match kind {

@@ -92,7 +92,7 @@ impl Service {
             ciphertext_blob,
             plaintext: self.deliver(attested.as_ref(), plaintext)?,
             key_id: entry.arn_text(),
-            key_material_id: Some(key_material_id).filter(|_| attested.is_none()),
+            key_material_id: attested.is_none().then_some(key_material_id),
         })
     }
 

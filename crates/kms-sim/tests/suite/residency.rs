@@ -217,7 +217,7 @@ impl Run {
                 ("promote", any_region(random, WITNESS + 1), ControlBody::UpdatePrimary(body), None)
             }
             _ => {
-                let joins = Some(kept).filter(|_| !set.is_held_by(&other));
+                let joins = (!set.is_held_by(&other)).then_some(kept);
                 let versions = vec![version(material_id, &other, set.holders.keys().chain([&other]))];
                 let versions = if set.is_external() { Vec::new() } else { versions };
                 let on_behalf_of = random.percent(70).then(|| other.clone());

@@ -7,12 +7,7 @@
 //! ```
 //! With `--keys 10000` it measures instead how all keys leave a Region. `--latency` is the one-way latency between Regions in milliseconds. The time includes the start of the command. Run
 //! it on a machine without other work.
-#![expect(
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stdout,
-    reason = "a tool for developers: a failed step ends it, and its figures go to standard output"
-)]
+#![expect(clippy::print_stdout, reason = "a tool for developers, whose figures go to standard output")]
 
 mod departure;
 

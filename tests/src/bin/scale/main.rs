@@ -1,9 +1,5 @@
 //! Measures clusters with large states, overloaded ones and idle ones. `docs/performance.md` has the figures.
-#![expect(
-    clippy::unwrap_used,
-    clippy::print_stdout,
-    reason = "a tool for developers: a failed step ends it, and its figures go to standard output"
-)]
+#![expect(clippy::print_stdout, reason = "a tool for developers, whose figures go to standard output")]
 
 mod age;
 mod backup_folder;

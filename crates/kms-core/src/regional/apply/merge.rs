@@ -61,7 +61,9 @@ impl RegionalState {
         let (mut created, mut removals) = (BTreeSet::new(), merged.removals.clone());
         for key in merged.keys.values() {
             let rows = self.key_rows(key, &mut removals, range)?;
-            created.extend(Some(key.key_id()).filter(|_| !rows.is_empty()));
+            if !rows.is_empty() {
+                created.insert(key.key_id());
+            }
             changes.extend(rows);
         }
         let exists = |key_id: &KeyId| self.key(key_id).is_some() || created.contains(key_id);

@@ -165,7 +165,7 @@ fn commands(request: Request, key_id: KeyId, n: u8, region: &Region) -> Vec<Regi
         }
         Request::Import => {
             let kind = if version.is_some() { ImportType::ExistingKeyMaterial } else { ImportType::NewKeyMaterial };
-            imports::import_of(key(1), version.unwrap_or(unique), kind, Some(region.now).filter(|_| key_id == key(1)))
+            imports::import_of(key(1), version.unwrap_or(unique), kind, (key_id == key(1)).then_some(region.now))
         }
         Request::DeleteImport => imports::delete(version),
         Request::Expire => {

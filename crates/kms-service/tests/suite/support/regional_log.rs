@@ -134,7 +134,7 @@ impl RegionalLog for TestRegionalLog {
     }
 
     fn is_closed(&self) -> PortFuture<'_, bool> {
-        let left = self.open_checks.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        let left = self.open_checks.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
         Box::pin(std::future::ready(left.is_err()))
     }
 

@@ -46,7 +46,7 @@ impl ArchiveArgs {
 pub(super) fn run(client: &Client, args: &ArchiveArgs, format: Format) -> anyhow::Result<()> {
     // The node can have a different current directory, so it needs an absolute path.
     let directory = std::path::absolute(&args.to)?;
-    let today = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).date();
+    let today = jiff::Timestamp::now().to_zoned_datetime(jiff::tz::TimeZone::UTC).date();
     let before = match args.keep_days {
         0 => END_OF_TIME.to_owned(),
         days => today.checked_sub(jiff::Span::new().days(days))?.to_string(),

@@ -250,15 +250,12 @@ fn decode(row: &[u8]) -> Option<(Beginning, Vec<AuditHead>)> {
         2 => Beginning::Accepted,
         _ => return None,
     };
-    let heads = rest.chunks_exact(HEAD_BYTES);
-    if !heads.remainder().is_empty() {
-        return None;
-    }
-    let head = |bytes: &[u8]| {
+    let (heads, []) = rest.as_chunks() else { return None };
+    let head = |bytes: &[u8; HEAD_BYTES]| {
         let (sequence, hash) = bytes.split_first_chunk::<8>()?;
         Some(AuditHead { sequence: u64::from_be_bytes(*sequence), hash: hash.try_into().ok()? })
     };
-    Some((beginning, heads.map(head).collect::<Option<_>>()?))
+    Some((beginning, heads.iter().map(head).collect::<Option<_>>()?))
 }
 
 #[cfg(test)]
