@@ -6,6 +6,7 @@ mod filesystem;
 mod history;
 mod image;
 
+use std::assert_matches;
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader},
@@ -93,8 +94,8 @@ fn a_failing_disk_stops_the_store_and_loses_no_acknowledged_write() {
         let refused = put(&store, 2).and_then(|()| store.barrier());
         assert!(refused.is_err(), "{fault:?}");
         mount.set_fault(None);
-        assert!(matches!(put(&store, 3), Err(StoreError::Poisoned { .. })), "{fault:?}");
-        assert!(matches!(store.barrier(), Err(StoreError::Poisoned { .. })), "{fault:?}");
+        assert_matches!(put(&store, 3), Err(StoreError::Poisoned { .. }), "{fault:?}");
+        assert_matches!(store.barrier(), Err(StoreError::Poisoned { .. }), "{fault:?}");
 
         mount.cut_after(1, Cut::ForgetUnsynced);
         drop(store);

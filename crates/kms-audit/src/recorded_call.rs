@@ -436,6 +436,7 @@ fn present(text: &str) -> Option<&str> {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+    use std::assert_matches;
 
     fn read(operation: &str, parameters: &Value) -> ReadLine {
         let record = json!({
@@ -465,7 +466,7 @@ mod tests {
     fn a_use_that_cannot_be_read_counts_as_missing() {
         let tags = json!({"tags": [{"tagKey": "a"}]});
         assert_eq!(read("Encrypt", &tags), ReadLine::Missing(1));
-        assert!(matches!(read("CreateKey", &tags), ReadLine::Regional(_)));
+        assert_matches!(read("CreateKey", &tags), ReadLine::Regional(_));
         assert_eq!(read("Encrypt", &json!({"dryRun": true})), ReadLine::Other);
         assert_eq!(ReadLine::parse("{"), (ReadLine::Missing(1), None));
     }

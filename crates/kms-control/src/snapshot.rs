@@ -405,6 +405,7 @@ mod tests {
     use super::*;
     use crate::types::{StoredMembership, log_id};
     use kms_store::MemoryStore;
+    use std::assert_matches;
 
     const LENGTH: usize = 3 * CHUNK_BYTES + 1_000;
 
@@ -467,7 +468,7 @@ mod tests {
         let mut damaged = bytes.clone();
         damaged[7] ^= 1;
         new.push(0, &damaged).unwrap();
-        assert!(matches!(new.finish(), Err(ControlError::DamagedSnapshot("its checksum is wrong"))));
+        assert_matches!(new.finish(), Err(ControlError::DamagedSnapshot("its checksum is wrong")));
         assert_eq!(rows(&store), 0);
         // This node has caught up by the log, and its own snapshot includes the one that was arriving.
         snapshots.receive(built(7), 0).unwrap().push(0, &bytes[..CHUNK_BYTES]).unwrap();

@@ -146,6 +146,7 @@ mod tests {
     use super::*;
     use crate::EntropyError;
     use kms_enclave_sim::{Enclave, parse_envelope};
+    use std::assert_matches;
 
     struct Counting;
 
@@ -206,7 +207,7 @@ mod tests {
         // The test's source always draws the same key and vector, but OAEP still adds randomness of its own.
         assert_ne!(sealed[0], sealed[1]);
         assert_eq!(parse_envelope(&sealed[0]).content, parse_envelope(&sealed[1]).content);
-        assert!(matches!(key.seal(b"secret", &Dry), Err(CryptoError::Entropy(_))));
+        assert_matches!(key.seal(b"secret", &Dry), Err(CryptoError::Entropy(_)));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use super::relay::Relay;
 use super::supervisor::{ProcessState, Route};
 use super::*;
 use kms_types::Partition;
+use std::assert_matches;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -135,11 +136,11 @@ async fn the_end_of_the_target_is_forwarded_and_a_stopped_target_resets() {
     let mut socket = TcpStream::connect(relay.address()).await.unwrap();
     drop(listener.accept().await.unwrap());
     let end = tokio::time::timeout(DEADLINE, socket.read(&mut [0; 1])).await.unwrap();
-    assert!(matches!(end, Ok(0) | Err(_)));
+    assert_matches!(end, Ok(0) | Err(_));
     drop(listener);
     let mut socket = TcpStream::connect(relay.address()).await.unwrap();
     let end = tokio::time::timeout(DEADLINE, socket.read(&mut [0; 1])).await.unwrap();
-    assert!(matches!(end, Ok(0) | Err(_)));
+    assert_matches!(end, Ok(0) | Err(_));
 }
 
 fn name(region: &str) -> RegionName {
@@ -174,8 +175,8 @@ async fn partitions_block_exactly_the_links_between_groups() {
     links.heal();
     assert_eq!(links.partition(&groups("us-east-1,eu-west-1")), Err(LinkError::OneGroup));
     assert_eq!(links.partition(&groups("us-east-1|us-east-1")), Err(LinkError::NamedTwice("us-east-1".to_owned())));
-    assert!(matches!(links.partition(&groups("us-east-1|mars-1")), Err(LinkError::UnknownRegion { .. })));
-    assert!(matches!(links.isolate("mars-1"), Err(LinkError::UnknownRegion { .. })));
+    assert_matches!(links.partition(&groups("us-east-1|mars-1")), Err(LinkError::UnknownRegion { .. }));
+    assert_matches!(links.isolate("mars-1"), Err(LinkError::UnknownRegion { .. }));
     assert!(blocked(&links).is_empty(), "a refused request changes nothing");
 }
 
@@ -204,7 +205,7 @@ async fn a_block_stops_only_the_connections_to_a_region() {
 
     links.heal();
     assert_eq!(links.block("us-east-1", Some("us-east-1")), Err(LinkError::NamedTwice("us-east-1".to_owned())));
-    assert!(matches!(links.block("us-east-1", Some("mars-1")), Err(LinkError::UnknownRegion { .. })));
+    assert_matches!(links.block("us-east-1", Some("mars-1")), Err(LinkError::UnknownRegion { .. }));
     assert!(one_way().is_empty(), "a refused request changes nothing");
 }
 
@@ -333,11 +334,11 @@ async fn control_socket_is_private_and_refuses_nonsense() {
     let request = ChaosRequest::Kill { region: "us-east-1".to_owned() };
     let serving = async {
         let call = calls.recv().await.unwrap();
-        assert!(matches!(call.request, ChaosRequest::Kill { region } if region == "us-east-1"));
+        assert_matches!(call.request, ChaosRequest::Kill { region } if region == "us-east-1");
         call.reply.send(ChaosReply::Done { message: "done".to_owned() }).unwrap();
     };
     let (reply, ()) = tokio::join!(chaos_socket::call(&path, &request), serving);
-    assert!(matches!(reply.unwrap(), ChaosReply::Done { message } if message == "done"));
+    assert_matches!(reply.unwrap(), ChaosReply::Done { message } if message == "done");
     let mut raw = tokio::net::UnixStream::connect(&path).await.unwrap();
     raw.write_all(b"{\"action\":\"explode\"}\n").await.unwrap();
     let mut answer = String::new();

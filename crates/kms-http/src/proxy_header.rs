@@ -133,6 +133,7 @@ fn version_1(line: &[u8]) -> Option<ProxySender> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::assert_matches;
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\n";
 
@@ -200,12 +201,12 @@ mod tests {
             header(0x21, 0x11, &[0; 11]),
             header(0x21, 0x11, &vec![0; REST_BYTES_MAX + 1]),
         ] {
-            assert!(matches!(read(&bytes), Err(ProxyHeaderError::Damaged)), "{bytes:?}");
+            assert_matches!(read(&bytes), Err(ProxyHeaderError::Damaged), "{bytes:?}");
         }
-        assert!(matches!(read(b"POST / HTTP/1.1\r\n\r\n"), Err(ProxyHeaderError::Missing)));
-        assert!(matches!(read(&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 0, 0]), Err(ProxyHeaderError::Missing)));
+        assert_matches!(read(b"POST / HTTP/1.1\r\n\r\n"), Err(ProxyHeaderError::Missing));
+        assert_matches!(read(&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 0, 0]), Err(ProxyHeaderError::Missing));
         for ended in [&b""[..], b"PROXY TCP4 192.", &SIGNATURE, &header(0x21, 0x11, &[0; 12])[..20]] {
-            assert!(matches!(read(ended), Err(ProxyHeaderError::Ended(_))), "{ended:?}");
+            assert_matches!(read(ended), Err(ProxyHeaderError::Ended(_)), "{ended:?}");
         }
     }
 

@@ -102,6 +102,7 @@ impl fmt::Display for OpenIssuer {
 #[cfg(test)]
 mod tests {
     use crate::{DocumentKind, PolicyDocument, PolicyError};
+    use std::assert_matches;
 
     const GITHUB: &str = "token.actions.githubusercontent.com";
 
@@ -131,7 +132,7 @@ mod tests {
         ] {
             let text = trust(issuer, operator, claim, values);
             let refusal = PolicyDocument::parse(&text, DocumentKind::Trust);
-            assert!(matches!(refusal, Err(PolicyError::OpenIssuer(_))), "{text}: {refusal:?}");
+            assert_matches!(refusal, Err(PolicyError::OpenIssuer(_)), "{text}: {refusal:?}");
 
             let stored = PolicyDocument::parse_stored(&text, DocumentKind::Trust).unwrap();
             assert_eq!(stored.open_issuer().unwrap().issuer, issuer);

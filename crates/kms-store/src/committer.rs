@@ -162,6 +162,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::{io, sync::mpsc};
 
     use super::*;
@@ -180,7 +181,7 @@ mod tests {
         let committer = Committer::start(move || outcomes.next().unwrap(), || Ok(false)).unwrap();
         committer.barrier().unwrap();
         committer.check().unwrap();
-        assert!(matches!(committer.barrier(), Err(StoreError::Io { .. })));
+        assert_matches!(committer.barrier(), Err(StoreError::Io { .. }));
         committer.poison(&StoreError::Closed);
         assert!(names_the_device_error(committer.check()), "the first cause stays");
         assert!(names_the_device_error(committer.barrier()), "a later success must not clear it");
@@ -196,8 +197,8 @@ mod tests {
     #[test]
     fn a_panicking_sync_answers_its_waiters() {
         let committer = Committer::start(|| panic!("as sled does"), || Ok(false)).unwrap();
-        assert!(matches!(committer.barrier(), Err(StoreError::Corrupt { .. })));
-        assert!(matches!(committer.barrier(), Err(StoreError::Poisoned { .. })));
+        assert_matches!(committer.barrier(), Err(StoreError::Corrupt { .. }));
+        assert_matches!(committer.barrier(), Err(StoreError::Poisoned { .. }));
     }
 
     #[test]
@@ -238,6 +239,6 @@ mod tests {
         }
         committer.stop();
         assert_eq!(answers.try_iter().filter(|ok| *ok).count(), 10);
-        assert!(matches!(committer.barrier(), Err(StoreError::Closed)));
+        assert_matches!(committer.barrier(), Err(StoreError::Closed));
     }
 }

@@ -139,6 +139,7 @@ fn sync_path(path: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
@@ -158,7 +159,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("store"), b"").unwrap();
         let refused = create_directory(&root.path().join("store"));
-        assert!(matches!(refused, Err(StoreError::Io { action: "create its directory", .. })), "{refused:?}");
+        assert_matches!(refused, Err(StoreError::Io { action: "create its directory", .. }));
     }
 
     #[test]

@@ -147,6 +147,7 @@ pub(crate) fn check_lengths(key: &[u8], value: Option<&[u8]>) -> Result<(), Stor
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     /// Released databases contain these bytes.
     #[test]
@@ -171,9 +172,9 @@ mod tests {
     #[test]
     fn a_row_without_a_known_tag_is_corrupt() {
         for stored in [&[][..], &[9], &[1, 2, 3], &[1; 18]] {
-            assert!(matches!(parse(stored), Err(StoreError::Corrupt { damage: Corruption::Row })), "{stored:?}");
+            assert_matches!(parse(stored), Err(StoreError::Corrupt { damage: Corruption::Row }), "{stored:?}");
         }
-        assert!(matches!(chunk_generation(b"\x02short"), Err(StoreError::Corrupt { .. })));
-        assert!(matches!(caller_key(b"\x02"), Err(StoreError::Corrupt { .. })));
+        assert_matches!(chunk_generation(b"\x02short"), Err(StoreError::Corrupt { .. }));
+        assert_matches!(caller_key(b"\x02"), Err(StoreError::Corrupt { .. }));
     }
 }

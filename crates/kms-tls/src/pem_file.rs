@@ -154,6 +154,7 @@ fn sections(text: &str) -> Result<Vec<Section>, PemFault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     fn section(label: &str, body: &str) -> String {
         format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n")
@@ -221,7 +222,7 @@ mod tests {
     fn an_encrypted_key_is_named_as_such() {
         let older = section("EC PRIVATE KEY", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAQID");
         for text in [section("ENCRYPTED PRIVATE KEY", "AQID"), older] {
-            assert!(matches!(private_key_in(&text), Err(PemFault::Encrypted)), "{text}");
+            assert_matches!(private_key_in(&text), Err(PemFault::Encrypted), "{text}");
         }
         let plain = section("EC PARAMETERS", "AAAA") + &section("EC PRIVATE KEY", "AQID");
         assert_eq!(private_key_in(&plain).unwrap().secret_der(), [1, 2, 3]);

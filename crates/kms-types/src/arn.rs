@@ -102,17 +102,18 @@ impl KeyRef {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn each_form_is_recognised() {
         let key = "arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab";
         let alias = "arn:aws:kms:us-east-1:111122223333:alias/app";
-        assert!(matches!(KeyRef::parse(key), Ok(KeyRef::Arn(a)) if a.to_string() == key));
-        assert!(matches!(KeyRef::parse(alias), Ok(KeyRef::AliasArn(a)) if a.to_string() == alias));
-        assert!(matches!(KeyRef::parse("alias/app"), Ok(KeyRef::Alias(_))));
-        assert!(matches!(KeyRef::parse("mrk-1234abcd12ab34cd56ef1234567890ab"), Ok(KeyRef::Id(_))));
+        assert_matches!(KeyRef::parse(key), Ok(KeyRef::Arn(a)) if a.to_string() == key);
+        assert_matches!(KeyRef::parse(alias), Ok(KeyRef::AliasArn(a)) if a.to_string() == alias);
+        assert_matches!(KeyRef::parse("alias/app"), Ok(KeyRef::Alias(_)));
+        assert_matches!(KeyRef::parse("mrk-1234abcd12ab34cd56ef1234567890ab"), Ok(KeyRef::Id(_)));
         let in_china = key.replace("aws:kms:us-east-1", "aws-cn:kms:cn-north-1");
-        assert!(matches!(KeyRef::parse(&in_china), Ok(KeyRef::Arn(a)) if a.to_string() == in_china));
+        assert_matches!(KeyRef::parse(&in_china), Ok(KeyRef::Arn(a)) if a.to_string() == in_china);
         for other in ["arn:aws:s3:::bucket", &key.replace("aws", "awz"), &key.replace(":kms", "")] {
             assert_eq!(KeyRef::parse(other), Err(KeyRefError::Arn), "{other}");
         }

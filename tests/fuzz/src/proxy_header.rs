@@ -2,6 +2,7 @@
 
 use futures::FutureExt as _;
 use kms_http::{ProxyHeaderError, ProxySender, read_proxy_header};
+use std::assert_matches;
 use std::net::IpAddr;
 
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -36,7 +37,7 @@ pub fn check(input: &[u8]) -> bool {
     };
     assert_eq!(length, end, "the header and nothing else is read");
     assert_eq!(read(&input[..length]).unwrap(), (sender, length));
-    assert!(matches!(read(&input[..length - 1]), Err(ProxyHeaderError::Ended(_))));
+    assert_matches!(read(&input[..length - 1]), Err(ProxyHeaderError::Ended(_)));
     if let ProxySender::Client(client) = sender {
         for header in headers(client) {
             assert_eq!(read(&header).unwrap(), (sender, header.len()));

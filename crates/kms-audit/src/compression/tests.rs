@@ -3,6 +3,7 @@
 use super::*;
 use crate::{Chain, Day, LogName, MemoryVolume, PowerCut};
 use kms_types::ClusterId;
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -122,7 +123,7 @@ fn a_piece_with_a_changed_record_stays_as_it_is() {
     text[2000] ^= 1;
     volume.put(PLAIN, &text);
     let error = compress(&volume).unwrap_err();
-    assert!(matches!(error, NotCompressed::Findings(1)), "{error}");
+    assert_matches!(error, NotCompressed::Findings(1));
     assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text));
 }
 
@@ -134,7 +135,7 @@ fn a_writer_that_ends_does_not_wait_for_the_rest_of_a_piece() {
         let continues = || left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
         let closed = ClosedPiece { files: &files(&volume), piece: day().into(), written: None, continues: &continues };
         let error = closed.compress().unwrap_err();
-        assert!(matches!(error, NotCompressed::Stopped), "{error}");
+        assert_matches!(error, NotCompressed::Stopped);
         assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text.clone()));
     }
 }

@@ -108,18 +108,19 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn a_removal_that_hangs_loses_its_turn_to_one_with_another_place() {
         let turns = Turns::default();
         let hanging = turns.take(Requester::Operator, "/share", Duration::ZERO).unwrap();
-        assert!(matches!(turns.take(Requester::Operator, "/share", Duration::ZERO), Err(ArchiveError::Stalled)));
+        assert_matches!(turns.take(Requester::Operator, "/share", Duration::ZERO), Err(ArchiveError::Stalled));
         assert!(hanging.continues());
 
         let spare = turns.take(Requester::Operator, "/spare", Duration::ZERO).unwrap();
         assert!(!hanging.continues());
         drop(hanging);
-        assert!(matches!(turns.take(Requester::Retention, "/spare", Duration::ZERO), Err(ArchiveError::Stalled)));
+        assert_matches!(turns.take(Requester::Retention, "/spare", Duration::ZERO), Err(ArchiveError::Stalled));
         assert!(spare.continues());
     }
 

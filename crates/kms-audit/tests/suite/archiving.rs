@@ -9,6 +9,7 @@ use kms_audit::{
     reconcile, verify,
 };
 use kms_types::Timestamp;
+use std::assert_matches;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 
@@ -131,7 +132,7 @@ fn a_log_verifies_with_its_archive_and_without_and_not_without_the_note() {
     let verifier = Keys::of(node.log.region());
     let evidence = Evidence { heads: &known, archived: &notes, start: Start::Origin, ..none(&verifier) };
     let cut = verify(&node.files(), &evidence).unwrap();
-    assert!(matches!(cut.findings[0].flaw, Flaw::CutOff { from: 11, .. }), "{:?}", cut.findings);
+    assert_matches!(cut.findings[0].flaw, Flaw::CutOff { from: 11, .. }, "{:?}", cut.findings);
 }
 
 fn none(verifier: &dyn Verifier) -> Evidence<'_> {
@@ -215,11 +216,11 @@ fn nothing_is_moved_onto_itself_or_to_a_full_folder() {
     let (node, log) = four_days();
     let before = node.files().days();
     let refused = archive(&log, &node.volume, day(2)).unwrap_err();
-    assert!(matches!(refused, ArchiveError::SameFolder), "{refused}");
+    assert_matches!(refused, ArchiveError::SameFolder);
     let place = MemoryVolume::new();
     place.set_capacity(Some(place.used() + 500));
     let refused = archive(&log, &place, day(2)).unwrap_err();
-    assert!(matches!(refused, ArchiveError::Io { .. }), "{refused}");
+    assert_matches!(refused, ArchiveError::Io { .. });
     place.set_capacity(None);
     let calls = std::cell::Cell::new(0);
     for calls_max in 0..8 {
@@ -231,7 +232,7 @@ fn nothing_is_moved_onto_itself_or_to_a_full_folder() {
             continues: &continues,
             copied: &|_| (),
         });
-        assert!(matches!(stopped, Err(ArchiveError::Stopped)), "{stopped:?}");
+        assert_matches!(stopped, Err(ArchiveError::Stopped));
     }
     assert_eq!((node.files().days(), notes(&node).len()), (before, 0));
     archive(&log, &place, day(2)).unwrap().unwrap();
@@ -263,5 +264,5 @@ fn changes_recorded_in_archived_days_are_not_missing() {
     let whole = reconciled(&[10, 20, 30, 40]);
     assert!(whole.is_clean(), "{:?}", whole.discrepancies);
     let missing = reconciled(&[10, 20, 25, 30, 40]).discrepancies;
-    assert!(matches!(missing[..], [Discrepancy::UnrecordedChange { index: 25, .. }]), "{missing:?}");
+    assert_matches!(missing[..], [Discrepancy::UnrecordedChange { index: 25, .. }], "{missing:?}");
 }

@@ -4,6 +4,7 @@ use crate::fixture::{DAY, DAY_ONE, Keys, Node, append, decrypt, log};
 use kms_audit::{
     AuditLog, DiskVolume, Evidence, Filter, LogFiles, OpenError, Priority, Search, Start, WriterPorts, verify,
 };
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -62,7 +63,7 @@ fn a_second_writer_is_refused_while_the_first_is_open() {
     let node = node();
     let open = || AuditLog::open(ports(&node, directory.path()), node.log.clone(), &node.options);
     let first = open().unwrap();
-    assert!(matches!(open(), Err(OpenError::InUse)));
+    assert_matches!(open(), Err(OpenError::InUse));
     drop(first);
     drop(open().unwrap());
 }

@@ -2,6 +2,7 @@
 
 use crate::fixture::{DAY, DAY_ONE, Node, append, decrypt, key_arn};
 use kms_audit::{AuditLog, Cursor, ReadTo};
+use std::assert_matches;
 use std::cell::Cell;
 
 /// What one call has passed on.
@@ -89,7 +90,7 @@ fn a_damaged_day_does_not_prevent_the_reading_of_later_ones() {
     assert_eq!(node.files().days().len(), 3);
 
     let part = next_part(&node, &log, None, usize::MAX);
-    assert!(matches!(part.to, ReadTo::End(_)), "{part:?}");
+    assert_matches!(part.to, ReadTo::End(_), "{part:?}");
     assert_eq!(part.requests, 100);
 }
 

@@ -7,6 +7,7 @@ use kms_audit::{
     Archive, ArchiveError, ArchivePlace, AuditLog, BreakReason, Catalogue, Check, CheckpointCopy, Days, DeclaredBreak,
     Destination, Entry, Filter, Finding, Flaw, Folder, MemoryVolume, PowerCut, RecordGap, Retention, Tree, Volume as _,
 };
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -259,7 +260,7 @@ fn an_empty_mount_point_takes_no_records() {
 
     let mount_point = MemoryVolume::new();
     let refused = archive_all(&writer, &mount_point, PLACE).unwrap_err();
-    assert!(matches!(refused, ArchiveError::Emptied(_)), "{refused}");
+    assert_matches!(refused, ArchiveError::Emptied(_));
     assert_eq!(mount_point.names().unwrap(), [""; 0]);
 
     // A Region with a new disk cannot know, and writes beneath the mount point.
@@ -293,7 +294,7 @@ fn after_a_lost_disk_retention_takes_no_empty_mount_point_for_a_new_archive() {
         let place = ArchivePlace { to: &tree(&archive), place: PLACE, keys: &keys };
         writer.remove_old(Destination::Archive(place), day(1).start(), &|| true)
     };
-    assert!(matches!(remove_old(), Err(ArchiveError::Emptied(_))));
+    assert_matches!(remove_old(), Err(ArchiveError::Emptied(_)));
     archive.create_folder("eu-west-1").unwrap();
     assert!(remove_old().unwrap().is_some());
 }

@@ -7,6 +7,7 @@ use kms_audit::{
     PageBounds, PlainLimits, PowerCut, Search, Volume as _, tail,
 };
 use kms_types::Timestamp;
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -125,7 +126,7 @@ fn a_changed_byte_stops_the_mirror_after_the_record_before_it() {
     for (from, to) in [("alice", "alike"), ("\"sequence\":3", "\"sequence\":9"), ("\"sequence\":3", "\"sequence\":1")] {
         node.volume.put(&name, text.replace(&all[2], &all[2].replace(from, to)).as_bytes());
         let stopped = copy(&node, directory.path()).unwrap_err();
-        assert!(matches!(stopped, MirrorError::Altered { after: 2 }), "{to}: {stopped}");
+        assert_matches!(stopped, MirrorError::Altered { after: 2 }, "{to}: {stopped}");
         assert_eq!(copies(directory.path()), [all[..2].to_vec()]);
     }
     let mut follower = Follower::after(&node.files(), None, &[]).unwrap();
@@ -138,16 +139,16 @@ fn a_mirror_refuses_a_second_writer_another_cluster_and_a_copy_that_was_cut() {
     let (node, directory) = (Node::written("eu-west-1", 4), tempfile::tempdir().unwrap());
     copy(&node, directory.path()).unwrap();
     let other = kms_types::ClusterId::parse("other").unwrap();
-    assert!(matches!(MirrorDirectory::open(directory.path(), &other), Err(MirrorError::OtherCluster(_))));
+    assert_matches!(MirrorDirectory::open(directory.path(), &other), Err(MirrorError::OtherCluster(_)));
     let first = MirrorDirectory::open(directory.path(), log().cluster()).unwrap();
-    assert!(matches!(MirrorDirectory::open(directory.path(), log().cluster()), Err(MirrorError::InUse)));
+    assert_matches!(MirrorDirectory::open(directory.path(), log().cluster()), Err(MirrorError::InUse));
     let file = first_folder(directory.path()).join("audit-eu-west-1-2026-11-23.jsonl");
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, text.lines().next().unwrap().to_owned() + "\n").unwrap();
-    assert!(matches!(
+    assert_matches!(
         first.region(log().region(), Default::default(), || crate::fixture::uuid(7)),
         Err(MirrorError::Damaged)
-    ));
+    );
 }
 
 #[test]

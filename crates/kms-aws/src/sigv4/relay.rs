@@ -139,6 +139,7 @@ impl SignedRequest {
 mod tests {
     use super::*;
     use crate::sigv4::tests::{Draft, NOW, SECRET, principals};
+    use std::assert_matches;
 
     fn secret() -> SecretAccessKey {
         SecretAccessKey::new(SECRET.into())
@@ -165,8 +166,8 @@ mod tests {
         let draft = || Draft::new("TrentService.Encrypt", b"{}");
         assert_eq!(verify(draft().sign(), NOW), Ok(()));
         assert_eq!(verify(Draft::form("Action=GetCallerIdentity").sign(), NOW + 600_000), Ok(()));
-        assert!(matches!(verify(draft().sign(), NOW + 600_000), Err(SignatureFault::Expired(_))));
-        assert!(matches!(verify(draft().sign(), NOW - 600_000), Err(SignatureFault::NotYetCurrent(_))));
+        assert_matches!(verify(draft().sign(), NOW + 600_000), Err(SignatureFault::Expired(_)));
+        assert_matches!(verify(draft().sign(), NOW - 600_000), Err(SignatureFault::NotYetCurrent(_)));
         let other_body = draft().sign().map(|_| b"{ }".to_vec());
         for request in
             [other_body, Draft { secret: "other", ..draft() }.sign(), Draft { service: "s3", ..draft() }.sign()]

@@ -151,6 +151,7 @@ impl NewGroup {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     const NAMES: [&str; 5] = ["us-east-1", "eu-west-1", "ap-southeast-1", "sa-east-1", "af-south-1"];
 
@@ -194,7 +195,7 @@ mod tests {
     #[test]
     fn there_is_nothing_to_recover_while_a_majority_or_a_missing_region_lives() {
         let two = vec![answer(3, 1, at(2, 9), &[]), answer(3, 3, at(2, 9), &[])];
-        assert!(matches!(Situation::of(two).unwrap(), Situation::Majority(living) if living.len() == 2));
+        assert_matches!(Situation::of(two).unwrap(), Situation::Majority(living) if living.len() == 2);
         let reached = Situation::of(vec![answer(3, 1, at(2, 9), &[3])]).unwrap_err();
         assert!(reached.to_string().contains("us-east-1 reaches it"), "{reached}");
         assert!(Situation::of(Vec::new()).unwrap_err().is_unavailable());
@@ -205,9 +206,7 @@ mod tests {
         let mut survivor = answer(1, 1, at(4, 20), &[]);
         survivor.group_epoch = 1;
         let former = answer(3, 2, at(5, 30), &[]);
-        assert!(
-            matches!(Situation::of(vec![former, survivor]).unwrap(), Situation::Majority(living) if living == ["us-east-1"])
-        );
+        assert_matches!(Situation::of(vec![former, survivor]).unwrap(), Situation::Majority(living) if living == ["us-east-1"]);
     }
 
     #[test]

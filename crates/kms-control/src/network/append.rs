@@ -182,6 +182,7 @@ mod tests {
     use crate::backlog::BYTES_PER_MS;
     use crate::types::Vote;
     use futures::FutureExt as _;
+    use std::assert_matches;
 
     fn encode(request: AppendEntriesRequest<TypeConfig>) -> pb::AppendEntriesRequest {
         wire::append_to_pb(request, 2)
@@ -203,7 +204,7 @@ mod tests {
         let request =
             AppendEntriesRequest { vote: Vote::new(1, 1), prev_log_id: None, entries: Vec::new(), leader_commit: None };
         send.send(request).unwrap();
-        assert!(matches!(call.await.err(), Some(CallError::Unreachable(_))));
+        assert_matches!(call.await.err(), Some(CallError::Unreachable(_)));
     }
 
     #[test]
@@ -243,6 +244,6 @@ mod tests {
         let input = futures::stream::iter([request]);
         let answers = stream_append(&link, input, Duration::from_secs(10), |_| Some(last), encode).await.unwrap();
         let answers: Vec<Answer> = answers.collect().await;
-        assert!(matches!(answers.as_slice(), [Ok(Ok(Some(answer)))] if *answer == last), "{answers:?}");
+        assert_matches!(answers.as_slice(), [Ok(Ok(Some(answer)))] if *answer == last, "{answers:?}");
     }
 }

@@ -97,6 +97,7 @@ impl RowReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn rows_come_out_as_they_went_in_however_the_bytes_are_cut() {
@@ -123,12 +124,12 @@ mod tests {
     fn other_bytes_are_refused() {
         let mut reader = RowReader::new();
         reader.push(b"MRDNSNP2");
-        assert!(matches!(reader.next_row(), Err(ControlError::DamagedSnapshot(_))));
+        assert_matches!(reader.next_row(), Err(ControlError::DamagedSnapshot(_)));
         let mut long = preamble().to_vec();
         long.extend_from_slice(&[0xff; 8]);
         let mut reader = RowReader::new();
         reader.push(&long);
-        assert!(matches!(reader.next_row(), Err(ControlError::DamagedSnapshot(_))));
+        assert_matches!(reader.next_row(), Err(ControlError::DamagedSnapshot(_)));
     }
 
     #[test]

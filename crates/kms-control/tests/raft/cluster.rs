@@ -13,6 +13,7 @@ use kms_proto::peer::v1 as pb;
 use kms_service::{ControlLog, ControlLogError, PeerError, Peers};
 use kms_store::{Keyspace, MemoryStore, Store as _, WriteBatch};
 use kms_types::{CertificateId, KeyId, KeyState, RegionName, Timestamp};
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -558,7 +559,7 @@ async fn a_store_of_another_node_is_refused() {
     cluster.kill(1).await;
     cluster.stores[1] = store;
     let refused = cluster.try_start(1).await;
-    assert!(matches!(refused, Err(kms_control::ControlError::ForeignStore { .. })), "{refused:?}");
+    assert_matches!(refused, Err(kms_control::ControlError::ForeignStore { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -609,7 +610,7 @@ async fn a_member_that_lacks_a_committed_entry_is_not_confirmed_by_a_majority_wi
     let reaches = || cluster.node(behind).status().peers.iter().any(|peer| peer.reachable).then_some(());
     eventually("a majority answers", reaches).await;
     let refused = cluster.node(behind).confirm_current(Duration::from_secs(2)).await;
-    assert!(matches!(refused, Err(ControlLogError::NoMajority { .. })), "{refused:?}");
+    assert_matches!(refused, Err(ControlLogError::NoMajority { .. }));
     assert_eq!(registered(&cluster.node(behind).state(), leader), 1);
 
     cluster.heal();

@@ -8,6 +8,7 @@ use kms_proto::control_codec::encode_command;
 use kms_proto::peer::v1 as pb;
 use kms_service::ControlLog;
 use kms_types::{CertificateId, Timestamp};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -66,7 +67,7 @@ async fn fork(cluster: &Cluster, forgotten: Forgotten, new: usize) -> [usize; 3]
         let answers =
             cluster.client_as(leader, follower).append_entries(futures::stream::iter([request.clone()])).await;
         let answer = answers.unwrap().into_inner().message().await.unwrap().unwrap();
-        assert!(matches!(answer.result, Some(pb::append_entries_response::Result::Success(_))), "{answer:?}");
+        assert_matches!(answer.result, Some(pb::append_entries_response::Result::Success(_)), "{answer:?}");
     }
     [leader, followers[0], followers[1]]
 }

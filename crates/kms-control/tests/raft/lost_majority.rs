@@ -4,6 +4,7 @@ use crate::harness::{Cluster, eventually, region, registered};
 use kms_control::GiveUpError;
 use kms_core::control::MemberStanding;
 use kms_service::{ControlLog, ControlLogError};
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -176,7 +177,7 @@ async fn nobody_is_given_up_while_a_majority_lives() {
         let refusal = refused(lost, 0).await.to_string();
         assert!(refusal.contains(reason), "{refusal}");
     }
-    assert!(matches!(refused(&[2], 7).await, GiveUpError::AnotherEpoch { current: 0 }));
+    assert_matches!(refused(&[2], 7).await, GiveUpError::AnotherEpoch { current: 0 });
     cluster.start_node(2).await;
     cluster.register(2, 2).await;
     let state = cluster.same_state(&[0, 1, 2]).await;

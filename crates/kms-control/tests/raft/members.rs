@@ -10,6 +10,7 @@ use kms_core::control::{
 };
 use kms_service::{ControlLog, ControlLogError};
 use kms_types::KeyId;
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -115,11 +116,11 @@ async fn voters_are(cluster: &Cluster, indices: &[usize]) {
 /// Waits until a node has learnt that it is a former member. After that it does not start again.
 async fn stops_permanently(cluster: &mut Cluster, index: usize) {
     let reason = tokio::time::timeout(TIMEOUT, cluster.node(index).stopped()).await.unwrap();
-    assert!(matches!(reason, ControlError::NoLongerMember { epoch: 0 }), "{reason}");
+    assert_matches!(reason, ControlError::NoLongerMember { epoch: 0 });
     assert_eq!(cluster.node(index).propose(crate::harness::register(9)).await, Err(ControlLogError::Stopped));
     cluster.kill(index).await;
     let refused = cluster.try_start(index).await;
-    assert!(matches!(refused, Err(ControlError::NoLongerMember { epoch: 0 })), "{refused:?}");
+    assert_matches!(refused, Err(ControlError::NoLongerMember { epoch: 0 }));
 }
 
 #[tokio::test(start_paused = true)]

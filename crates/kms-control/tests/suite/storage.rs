@@ -16,6 +16,7 @@ use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, LogId, Vote};
 use prost::Message;
+use std::assert_matches;
 use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -99,7 +100,7 @@ async fn nothing_is_acknowledged_when_the_barrier_fails() {
     assert!(log.blocking_append([blank(0)]).await.is_err(), "the disk did not confirm");
     let vote = Vote { leader_id: LeaderId { term: 1, node_id: 1 }, committed: false };
     let refused = log.save_vote(&vote).await.unwrap_err();
-    assert!(matches!(control_error(&refused), ControlError::Storage(_)), "{refused}");
+    assert_matches!(control_error(&refused), ControlError::Storage(_), "{refused}");
 }
 
 #[tokio::test]
@@ -187,7 +188,7 @@ async fn a_hole_in_the_log_is_an_error() {
     log.blocking_append((0..10).map(blank)).await.unwrap();
     store.remove_range(Keyspace::RaftLog, &4_u64.to_be_bytes(), Some(&5_u64.to_be_bytes())).unwrap();
     let error = log.try_get_log_entries(2..8).await.unwrap_err();
-    assert!(matches!(control_error(&error), ControlError::DamagedLog { missing: 4 }), "{error}");
+    assert_matches!(control_error(&error), ControlError::DamagedLog { missing: 4 }, "{error}");
 }
 
 #[tokio::test]
@@ -209,7 +210,7 @@ async fn an_unknown_command_halts_and_is_not_skipped() {
     let (mut machine, observed) = open(&store);
     let unknown = openraft::Entry { log_id: log_id(2), payload: EntryPayload::Normal(vec![0xff; 9].into()) };
     let error = apply(&mut machine, vec![blank(0), registers(1), unknown, registers(3)]).await.unwrap_err();
-    assert!(matches!(control_error(&error), ControlError::UnknownCommand { index: 2, .. }), "{error}");
+    assert_matches!(control_error(&error), ControlError::UnknownCommand { index: 2, .. }, "{error}");
     let text = control_error(&error).to_string();
     let expected = format!(
         "entry 2 of the control log cannot be read: this version of Meridian reads format level {}",
@@ -281,8 +282,9 @@ async fn a_damaged_snapshot_leaves_the_state_as_it_was() {
     let (mut target, _) = open(&to);
     apply(&mut target, vec![registers(0)]).await.unwrap();
     let refused = target.install_snapshot(&snapshot.meta, stored).await.unwrap_err();
-    assert!(
-        matches!(control_error(&refused), ControlError::DamagedSnapshot(_) | ControlError::UnknownRow { .. }),
+    assert_matches!(
+        control_error(&refused),
+        ControlError::DamagedSnapshot(_) | ControlError::UnknownRow { .. },
         "{refused}"
     );
     assert_eq!(open(&to).0.applied_state().await.unwrap().0, Some(log_id(0)));

@@ -8,6 +8,7 @@ use kms_crypto::{
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
+use std::assert_matches;
 
 const BACKUP: &str = include_str!("../../../../tests/vectors/crypto/backup-v1.txt");
 
@@ -151,10 +152,10 @@ fn keys_are_read_from_their_own_files_only() {
     let (private, public) = (identity.expose_for_file(), identity.recipient().to_text());
     assert_eq!(BackupIdentity::parse(&format!(" {}\n", *private)).unwrap().recipient(), identity.recipient());
     for wrong in [public.as_str(), "", &private[1..], &private[..private.len() - 5]] {
-        assert!(matches!(BackupIdentity::parse(wrong), Err(CryptoError::Malformed(_))), "{wrong}");
+        assert_matches!(BackupIdentity::parse(wrong), Err(CryptoError::Malformed(_)), "{wrong}");
     }
     for wrong in [private.as_str(), "", &public[..public.len() - 4]] {
-        assert!(matches!(BackupRecipient::parse(wrong), Err(CryptoError::Malformed(_))), "{wrong}");
+        assert_matches!(BackupRecipient::parse(wrong), Err(CryptoError::Malformed(_)), "{wrong}");
     }
     assert_eq!(format!("{identity:?}"), "BackupIdentity(SealingKey(X-Wing, secret))");
 }
@@ -163,8 +164,8 @@ fn keys_are_read_from_their_own_files_only() {
 fn a_header_has_a_limit_and_randomness_is_needed() {
     let recipient = identity("one").recipient();
     let long = BackupSealer::begin(&recipient, &[0; 4097], &Stream::new("two")).unwrap_err();
-    assert!(matches!(long, CryptoError::Length { found: 4097, .. }));
-    assert!(matches!(BackupSealer::begin(&recipient, b"", &Dry), Err(CryptoError::Entropy(_))));
+    assert_matches!(long, CryptoError::Length { found: 4097, .. });
+    assert_matches!(BackupSealer::begin(&recipient, b"", &Dry), Err(CryptoError::Entropy(_)));
 }
 
 proptest! {

@@ -18,6 +18,7 @@ use kms_types::{
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::{Config, TestRunner};
+use std::assert_matches;
 
 const REFUSED: CryptoError = CryptoError::Refused;
 const MESSAGE: &[u8; 64] = &[0x42; 64];
@@ -286,7 +287,7 @@ fn altered_private_keys_are_refused_or_give_the_same_key() {
         alter(cases, &v.hex(name), |pkcs8| match KeyMaterial::import(spec, pkcs8) {
             // Some bytes, such as the optional parameters, do not affect the key.
             Ok(material) => assert_eq!(material, original),
-            Err(error) => assert!(matches!(error, CryptoError::Malformed(_) | CryptoError::Refused), "{error}"),
+            Err(error) => assert_matches!(error, CryptoError::Malformed(_) | CryptoError::Refused),
         });
     }
 }

@@ -4,6 +4,7 @@ use crate::fixture::{Stream, asymmetric_specs, frozen_key, frozen_material, mess
 use kms_crypto::{AsymmetricKey, CryptoError, KeyMaterial, MacKey, generate_data_key_pair};
 use kms_types::{EncryptionAlgorithm, KeySpec, MessageType, SigningAlgorithm};
 use sha2::{Digest, Sha256, Sha384, Sha512};
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 const REFUSED: CryptoError = CryptoError::Refused;
@@ -92,8 +93,8 @@ fn algorithm_or_message_type_of_another_key_is_unsupported() {
                 let verified = key.verify(algorithm, message_type, MESSAGE, b"no signature");
                 let case = format!("{spec} {algorithm} {message_type}");
                 if !supported {
-                    assert!(matches!(signed, Err(CryptoError::UnsupportedAlgorithm(_))), "{case}: {signed:?}");
-                    assert!(matches!(verified, Err(CryptoError::UnsupportedAlgorithm(_))), "{case}: {verified:?}");
+                    assert_matches!(signed, Err(CryptoError::UnsupportedAlgorithm(_)), "{case}: {signed:?}");
+                    assert_matches!(verified, Err(CryptoError::UnsupportedAlgorithm(_)), "{case}: {verified:?}");
                 } else if message_type == MessageType::Digest && digest(algorithm, b"").is_some_and(|d| d.len() != 64) {
                     let length = CryptoError::Length { what: "a digest for this algorithm", found: 64 };
                     assert_eq!((signed, verified), (Err(length), Err(length)), "{case}");
@@ -136,7 +137,7 @@ fn digest_or_mu_of_another_length_is_refused() {
             let signed = key.sign(algorithm, message_type, &vec![7; found], &Stream::new("length"));
             let verified = key.verify(algorithm, message_type, &vec![7; found], b"");
             for error in [signed.unwrap_err(), verified.unwrap_err()] {
-                assert!(matches!(error, CryptoError::Length { found: f, .. } if f == found), "{spec} {found}: {error}");
+                assert_matches!(error, CryptoError::Length { found: f, .. } if f == found, "{spec} {found}: {error}");
             }
         }
     }

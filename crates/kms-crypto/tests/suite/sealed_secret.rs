@@ -4,6 +4,7 @@ use crate::fixture::{Stream, Vectors, cluster, kek, region, root};
 use hex::encode;
 use kms_crypto::{CryptoError, Entropy, RegionKek, RootKey, SealingKey, SecretAccessKey, SecretInfo, SessionTokenKey};
 use kms_types::{ClusterId, RegionName};
+use std::assert_matches;
 use std::sync::LazyLock;
 
 const SEALED_SECRET: &str = include_str!("../../../../tests/vectors/crypto/sealed-secret-v1.txt");
@@ -79,7 +80,7 @@ fn a_secret_opens_only_unaltered_with_its_name_and_destination() {
     }
     let long = "x".repeat(257);
     let too_long = secret.seal(&sealing.public(), &SecretInfo { name: &long, ..right }, &Stream::new("again"));
-    assert!(matches!(too_long, Err(CryptoError::Length { .. })));
+    assert_matches!(too_long, Err(CryptoError::Length { .. }));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use kms_crypto::{
     session_token_epoch,
 };
 use kms_types::{AccountId, ClusterId, Timestamp};
+use std::assert_matches;
 use std::sync::LazyLock;
 
 const TOKENS: &str = include_str!("../../../../tests/vectors/crypto/session-token-v1.txt");
@@ -178,7 +179,7 @@ fn overlong_claims_and_a_failed_random_source_are_errors() {
     let key = key("one");
     let long = SessionClaims { policy: Some("x".repeat(SESSION_TOKEN_BYTES_MAX)), ..claims() };
     let sealed = seal_session_token(&key, 1, &CLUSTER, &long, &Stream::new("nonce"));
-    assert!(matches!(sealed, Err(CryptoError::Length { .. })));
-    assert!(matches!(seal_session_token(&key, 1, &CLUSTER, &claims(), &Dry), Err(CryptoError::Entropy(_))));
+    assert_matches!(sealed, Err(CryptoError::Length { .. }));
+    assert_matches!(seal_session_token(&key, 1, &CLUSTER, &claims(), &Dry), Err(CryptoError::Entropy(_)));
     assert_eq!(session_token_epoch(&vec![0; SESSION_TOKEN_BYTES_MAX + 1]), Err(CryptoError::Refused));
 }

@@ -120,10 +120,11 @@ async fn run(line: &str, environment: &Environment) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn only_a_text_that_begins_with_a_scheme_is_a_url() {
-        assert!(matches!(Probe::parse(" HTTP://[::1]:8000/orders?id=1"), Ok(Probe::Url(_))));
+        assert_matches!(Probe::parse(" HTTP://[::1]:8000/orders?id=1"), Ok(Probe::Url(_)));
         for command in ["vault status", "curl --fail https://localhost", "ADDR=http://localhost check"] {
             assert_eq!(Probe::parse(command), Ok(Probe::Command(command.to_owned())));
         }

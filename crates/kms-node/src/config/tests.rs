@@ -6,6 +6,7 @@ use super::*;
 use kms_core::control::RegionRole;
 use kms_service::{IdentityKind, UnknownPrincipals};
 use kms_types::{DayLength, Partition, RegionName};
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -127,7 +128,7 @@ fn generated_file_is_accepted_and_relative_paths_start_beside_it() {
     assert!(config.bootstrap);
     let quotas = kms_service::Quotas { keys_per_account: 7, grants_per_key: 3, ..Default::default() };
     assert_eq!(config.quotas, quotas);
-    assert!(matches!(config.root_key, RootKeyProvider::File(path) if path == Path::new("/etc/meridian/root.key")));
+    assert_matches!(config.root_key, RootKeyProvider::File(path) if path == Path::new("/etc/meridian/root.key"));
 }
 
 #[test]
@@ -433,7 +434,7 @@ fn policies_boundary_and_tags_of_a_principal_are_compiled() {
     assert_eq!(principals[0].warnings(), Vec::<String>::new());
     let misspelt = text.replace("kms:Encrypt", "kms:Encript");
     let warnings = principals_in(&private_file(&directory, &misspelt, 0o600)).unwrap()[0].warnings();
-    assert!(matches!(&warnings[..], [one] if one.contains("policies[0]: statement 0: no action")), "{warnings:?}");
+    assert_matches!(&warnings[..], [one] if one.contains("policies[0]: statement 0: no action"), "{warnings:?}");
 }
 
 #[test]
@@ -556,9 +557,9 @@ fn root_key_survives_the_file_and_is_private() {
     create_root_key(&path).unwrap();
     assert_eq!(*read_root_key(&path).unwrap().expose_for_file(), std::fs::read_to_string(&path).unwrap());
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(matches!(create_root_key(&path), Err(RootKeyError::Write { .. })), "never overwritten");
+    assert_matches!(create_root_key(&path), Err(RootKeyError::Write { .. }), "never overwritten");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(matches!(read_root_key(&path), Err(RootKeyError::File { .. })));
+    assert_matches!(read_root_key(&path), Err(RootKeyError::File { .. }));
 }
 
 #[test]
@@ -566,10 +567,10 @@ fn short_passphrase_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let good = read_passphrase(&private_file(&directory, "correct horse battery\nignored", 0o600)).unwrap();
     assert_eq!(good.as_str(), "correct horse battery");
-    assert!(matches!(
+    assert_matches!(
         read_passphrase(&private_file(&directory, "short\nlong second line", 0o600)),
         Err(RootKeyError::File { .. })
-    ));
+    );
 }
 
 #[test]

@@ -109,6 +109,7 @@ mod tests {
     use super::*;
     use crate::config::tests::template;
     use crate::config::{NodeConfig, RootKeyProvider};
+    use std::assert_matches;
     use std::path::Path;
 
     fn parse(variables: &[(&str, &str)]) -> Result<NodeConfig, Vec<Problem>> {
@@ -139,9 +140,7 @@ mod tests {
         assert_eq!((config.node_id, config.bootstrap, config.peers.len()), (7, false, 1));
         assert_eq!((config.data_dir.as_path(), config.ops_listen.port()), (Path::new("/etc/Data 1"), 9));
         assert_eq!(config.log.filter, "info,openraft=warn");
-        assert!(
-            matches!(config.root_key, RootKeyProvider::Passphrase { passphrase_file } if passphrase_file.ends_with("b"))
-        );
+        assert_matches!(config.root_key, RootKeyProvider::Passphrase { passphrase_file } if passphrase_file.ends_with("b"));
     }
 
     #[test]
@@ -167,7 +166,7 @@ mod tests {
             ("MERIDIAN__BACKUP", "{ recipients = ['a'] }", "backup.recipients[1] (from MERIDIAN__BACKUP)", "is not"),
         ] {
             let problems = parse(&[(name, value)]).unwrap_err();
-            assert!(matches!(&problems[..], [it] if it.key == key && it.message.contains(message)), "{problems:?}");
+            assert_matches!(&problems[..], [it] if it.key == key && it.message.contains(message), "{problems:?}");
         }
     }
 

@@ -11,6 +11,7 @@ use kms_tls::{ClientTls, Credentials, IdentityError, PeerCalls, PeerIdentity, ce
 use kms_types::{ClusterId, RegionName};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use std::assert_matches;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -319,11 +320,11 @@ fn private_keys_are_private_and_never_overwritten() {
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
     let again = cluster.authority.issue_operator().unwrap().write(cluster.directory.path(), "operator");
-    assert!(matches!(again, Err(kms_tls::pki::PkiError::Write { .. })));
-    assert!(matches!(
+    assert_matches!(again, Err(kms_tls::pki::PkiError::Write { .. }));
+    assert_matches!(
         Authority::create(&cluster_id("one"), cluster.directory.path()),
         Err(kms_tls::pki::PkiError::Write { .. })
-    ));
+    );
 }
 
 #[tokio::test]

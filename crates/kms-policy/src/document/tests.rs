@@ -2,6 +2,7 @@
 
 use super::*;
 use kms_types::AccountId;
+use std::assert_matches;
 
 fn parse(text: &str) -> Result<PolicyDocument, PolicyError> {
     PolicyDocument::parse(text, DocumentKind::Key)
@@ -153,8 +154,8 @@ fn size_is_bounded() {
     assert!(
         refusal("?".repeat(QUESTION_MARKS_MAX + 1)).ends_with("it has 1001 question marks, and the limit is 1000.")
     );
-    assert!(matches!(parse(&"?".repeat(QUESTION_MARKS_MAX)), Err(PolicyError::NotJson(_))));
-    assert!(matches!(parse(&"[".repeat(10_000)), Err(PolicyError::NotJson(_))));
+    assert_matches!(parse(&"?".repeat(QUESTION_MARKS_MAX)), Err(PolicyError::NotJson(_)));
+    assert_matches!(parse(&"[".repeat(10_000)), Err(PolicyError::NotJson(_)));
 }
 
 #[test]
@@ -245,10 +246,8 @@ fn a_stored_document_that_cannot_be_read_denies_everything_and_says_why() {
         let stored = PolicyDocument::stored(text, DocumentKind::Identity);
         assert_eq!(stored.statements, [Statement::deny_all("The policy cannot be read")]);
         let warnings: Vec<String> = stored.warnings().iter().map(ToString::to_string).collect();
-        assert!(
-            matches!(&warnings[..], [one] if one.contains("denies everything") && one.contains(reason)),
-            "{warnings:?}"
-        );
+        assert_matches!(&warnings[..], [one] if one.contains("denies everything") && one.contains(reason),
+            "{warnings:?}");
     }
 }
 

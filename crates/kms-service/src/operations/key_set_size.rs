@@ -17,12 +17,13 @@ pub(super) fn check_size(versions: usize, regions: usize) -> Result<(), KmsError
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::assert_matches;
 
     #[test]
     fn versions_and_regions_both_count() {
         assert_eq!((check_size(10_000, 1), check_size(3_333, 3)), (Ok(()), Ok(())));
         for (versions, regions) in [(10_001, 1), (3_334, 3), (3_333, 4)] {
-            assert!(matches!(check_size(versions, regions), Err(KmsError::LimitExceeded(_))));
+            assert_matches!(check_size(versions, regions), Err(KmsError::LimitExceeded(_)));
         }
     }
 }

@@ -7,6 +7,7 @@ use kms_service::operations::delete_alias::DeleteAliasRequest;
 use kms_service::operations::list_aliases::{AliasListEntry, ListAliasesRequest};
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::operations::update_alias::UpdateAliasRequest;
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -41,8 +42,8 @@ async fn an_alias_names_its_key_until_it_is_deleted() {
     let blob = cluster.encrypt(HERE, "alias/app", "secret").await.unwrap();
     assert_eq!(cluster.decrypt(HERE, &blob).await.unwrap(), "secret");
     delete(&cluster, "alias/app").await.unwrap();
-    assert!(matches!(cluster.encrypt(HERE, "alias/app", "x").await, Err(KmsError::AliasNotFound(_))));
-    assert!(matches!(delete(&cluster, "alias/app").await, Err(KmsError::AliasNotFound(_))));
+    assert_matches!(cluster.encrypt(HERE, "alias/app", "x").await, Err(KmsError::AliasNotFound(_)));
+    assert_matches!(delete(&cluster, "alias/app").await, Err(KmsError::AliasNotFound(_)));
 }
 
 #[tokio::test]
@@ -93,7 +94,7 @@ async fn invalid_names_have_the_errors_of_aws() {
     assert_eq!(delete(&cluster, "alias/aws/s3").await, Err(KmsError::ReservedAlias));
     let colon = KmsError::service("alias/a:b contains invalid characters for an alias");
     assert_eq!(create(&cluster, "alias/a:b", &key_id).await, Err(colon));
-    assert!(matches!(create(&cluster, "alias/", &key_id).await, Err(KmsError::InvalidAliasName(_))));
+    assert_matches!(create(&cluster, "alias/", &key_id).await, Err(KmsError::InvalidAliasName(_)));
 }
 
 #[tokio::test]
@@ -108,8 +109,8 @@ async fn the_target_must_be_a_key_of_the_same_account() {
     let cross = KmsError::service("This operation cannot be called cross account");
     assert_eq!(create(&cluster, "alias/b", &foreign).await, Err(cross));
     let missing = "1234abcd-12ab-34cd-56ef-1234567890ab";
-    assert!(matches!(create(&cluster, "alias/b", missing).await, Err(KmsError::KeyNotFound(_))));
-    assert!(matches!(update(&cluster, "alias/none", &key_id).await, Err(KmsError::AliasNotFound(_))));
+    assert_matches!(create(&cluster, "alias/b", missing).await, Err(KmsError::KeyNotFound(_)));
+    assert_matches!(update(&cluster, "alias/none", &key_id).await, Err(KmsError::AliasNotFound(_)));
 }
 
 #[tokio::test]
@@ -131,7 +132,7 @@ async fn a_key_has_at_most_fifty_aliases() {
     let text = "Aliases per key quota for this account in this region is 50, current usage is 50.";
     assert_eq!(create(&cluster, "alias/more", &full).await, Err(KmsError::LimitExceeded(text.into())));
     create(&cluster, "alias/more", &other).await.unwrap();
-    assert!(matches!(update(&cluster, "alias/more", &full).await, Err(KmsError::LimitExceeded(_))));
+    assert_matches!(update(&cluster, "alias/more", &full).await, Err(KmsError::LimitExceeded(_)));
     // An update to the present target needs no additional place.
     update(&cluster, "alias/7", &full).await.unwrap();
 }
@@ -143,8 +144,8 @@ async fn an_alias_can_be_moved_away_from_a_key_that_is_pending_deletion_but_not_
     create(&cluster, "alias/a", &going).await.unwrap();
     create(&cluster, "alias/b", &staying).await.unwrap();
     schedule_deletion(&cluster, &going).await;
-    assert!(matches!(create(&cluster, "alias/c", &going).await, Err(KmsError::InvalidState { .. })));
-    assert!(matches!(update(&cluster, "alias/b", &going).await, Err(KmsError::InvalidState { .. })));
+    assert_matches!(create(&cluster, "alias/c", &going).await, Err(KmsError::InvalidState { .. }));
+    assert_matches!(update(&cluster, "alias/b", &going).await, Err(KmsError::InvalidState { .. }));
     update(&cluster, "alias/a", &staying).await.unwrap();
     schedule_deletion(&cluster, &staying).await;
     delete(&cluster, "alias/a").await.unwrap();
@@ -155,5 +156,5 @@ async fn listing_the_aliases_of_a_missing_key_fails() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = Some("1234abcd-12ab-34cd-56ef-1234567890ab".to_owned());
     let request = ListAliasesRequest { key_id, ..Default::default() };
-    assert!(matches!(cluster.at(HERE).list_aliases(admin(request)).await, Err(KmsError::KeyNotFound(_))));
+    assert_matches!(cluster.at(HERE).list_aliases(admin(request)).await, Err(KmsError::KeyNotFound(_)));
 }

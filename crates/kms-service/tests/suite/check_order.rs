@@ -11,6 +11,7 @@ use kms_service::operations::re_encrypt::ReEncryptRequest;
 use kms_service::operations::sign::SignRequest;
 use kms_service::{KeyMisuse, KmsError, StateFault};
 use kms_types::{KeySpec, KeyUsage, KmsOperation, MacAlgorithm, SigningAlgorithm};
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -35,8 +36,9 @@ async fn usage_comes_before_state() {
         let (_, usage) = kind_for(operation);
         let key_id = if usage == KeyUsage::SignVerify { &encrypting } else { &signing };
         let result = cluster.perform(HERE, operation, &caller, key_id, b"nothing that it takes", false).await;
-        assert!(
-            matches!(result, Err(KmsError::InvalidKeyUsage(KeyMisuse::Operation { .. }))),
+        assert_matches!(
+            result,
+            Err(KmsError::InvalidKeyUsage(KeyMisuse::Operation { .. })),
             "{operation:?}: {result:?}"
         );
     }
@@ -62,7 +64,7 @@ async fn state_comes_before_algorithm_and_kind() {
     };
     let [encrypted, key, key_pair, signed, authenticated] = attempts().await;
     for result in [encrypted, signed, authenticated] {
-        assert!(matches!(result, Err(KmsError::IncompatibleAlgorithm { .. })), "{result:?}");
+        assert_matches!(result, Err(KmsError::IncompatibleAlgorithm { .. }));
     }
     let refused = || Err(KmsError::InvalidKeyUsage(KeyMisuse::DataKey));
     assert_eq!((key, key_pair), (refused(), refused()));

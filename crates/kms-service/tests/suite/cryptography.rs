@@ -6,6 +6,7 @@ use kms_service::operations::decrypt::DecryptRequest;
 use kms_service::operations::encrypt::{EncryptRequest, Secret};
 use kms_service::operations::re_encrypt::ReEncryptRequest;
 use kms_types::{EncryptionAlgorithm, EncryptionContext};
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -83,7 +84,7 @@ async fn an_administrator_of_another_account_cannot_decrypt() {
     let blob = cluster.encrypt(HERE, &key_id, "secret").await.unwrap();
     let request = DecryptRequest { ciphertext_blob: Some(blob), ..Default::default() };
     let error = cluster.at(HERE).decrypt(admin_of(OTHER_ACCOUNT, request)).await.unwrap_err();
-    assert!(matches!(error, KmsError::AccessDenied(_)), "{error:?}");
+    assert_matches!(error, KmsError::AccessDenied(_));
 }
 
 #[tokio::test]
@@ -175,7 +176,7 @@ async fn a_dry_run_reports_all_other_errors_first() {
         DecryptRequest { key_id: Some(key_id.clone()), dry_run: true, ignore_ciphertext: true, ..Default::default() };
     assert_eq!(decrypt(&cluster, without.clone()).await, Err(KmsError::DryRun));
     let not_dry = DecryptRequest { dry_run: false, ..without };
-    assert!(matches!(decrypt(&cluster, not_dry).await, Err(KmsError::Validation(_))));
+    assert_matches!(decrypt(&cluster, not_dry).await, Err(KmsError::Validation(_)));
 
     let dry = ReEncryptRequest {
         ciphertext_blob: Some(sealed.ciphertext_blob),

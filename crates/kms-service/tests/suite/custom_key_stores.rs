@@ -9,6 +9,7 @@ use kms_service::operations::describe_custom_key_stores::DescribeCustomKeyStores
 use kms_service::operations::disconnect_custom_key_store::DisconnectCustomKeyStoreRequest;
 use kms_service::operations::update_custom_key_store::UpdateCustomKeyStoreRequest;
 use kms_service::{Caller, KmsError};
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 const STORE: &str = "cks-1234567890abcdef0";
@@ -41,7 +42,7 @@ async fn no_store_can_be_created() {
     let cluster = Cluster::new(&[HERE]);
     let request = CreateCustomKeyStoreRequest { custom_key_store_name: "store".into() };
     let error = cluster.at(HERE).create_custom_key_store(admin(request)).await.unwrap_err();
-    assert!(matches!(error, KmsError::UnsupportedOperation(Some(_))), "{error:?}");
+    assert_matches!(error, KmsError::UnsupportedOperation(Some(_)));
 }
 
 #[tokio::test]
@@ -58,7 +59,7 @@ async fn describing_all_stores_returns_none_and_describing_one_fails() {
     assert_eq!(describe(by_id.clone()).await, Err(KmsError::CustomKeyStoreNotFound(STORE.into())));
     assert_eq!(describe(by_name).await, Err(KmsError::CustomKeyStoreNotFound("store".into())));
     let by_both = DescribeCustomKeyStoresRequest { custom_key_store_name: Some("store".into()), ..by_id };
-    assert!(matches!(describe(by_both).await, Err(KmsError::Validation(_))));
+    assert_matches!(describe(by_both).await, Err(KmsError::Validation(_)));
     let marker = Some("made up".to_owned());
     assert_eq!(describe(DescribeCustomKeyStoresRequest { marker, ..all }).await, Err(KmsError::InvalidMarker));
 }
@@ -67,7 +68,7 @@ async fn describing_all_stores_returns_none_and_describing_one_fails() {
 async fn unauthorised_callers_are_denied_first() {
     let cluster = Cluster::new(&[HERE]);
     let service = cluster.at(HERE);
-    let denied = |answer: Result<(), KmsError>| assert!(matches!(answer, Err(KmsError::AccessDenied(_))), "{answer:?}");
+    let denied = |answer: Result<(), KmsError>| assert_matches!(answer, Err(KmsError::AccessDenied(_)));
     for answer in on_a_store(&cluster, &unprivileged(()).caller).await {
         denied(answer);
     }

@@ -4,6 +4,7 @@ use super::support::{Cluster, admin};
 use kms_service::KmsError;
 use kms_service::operations::generate_data_key::{DataKeySpec, GenerateDataKeyRequest};
 use kms_service::operations::generate_random::GenerateRandomRequest;
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -73,7 +74,7 @@ async fn generate_random_needs_a_length() {
         cluster.at(HERE).generate_random(admin(request))
     };
     assert_eq!(random(None).await.unwrap_err(), KmsError::service("NumberOfBytes is required."));
-    assert!(matches!(random(Some(1025)).await, Err(KmsError::Validation(_))));
+    assert_matches!(random(Some(1025)).await, Err(KmsError::Validation(_)));
     let (first, second) = (random(Some(32)).await.unwrap(), random(Some(32)).await.unwrap());
     assert_eq!(first.plaintext.plaintext().unwrap().0.len(), 32);
     assert_ne!(first.plaintext.plaintext().unwrap().0, second.plaintext.plaintext().unwrap().0);

@@ -6,6 +6,7 @@ use kms_service::operations::create_alias::CreateAliasRequest;
 use kms_service::operations::schedule_key_deletion::{ScheduleKeyDeletionRequest, ScheduleKeyDeletionResponse};
 use kms_service::{KmsError, StateFault};
 use kms_types::{DayLength, KeyId, KeyState};
+use std::assert_matches;
 use std::time::Duration;
 
 const HERE: &str = "us-east-1";
@@ -70,10 +71,10 @@ async fn a_key_is_deleted_with_aliases_and_material_after_the_waiting_period() {
     assert_eq!(cluster.describe(HERE, &key_id).await.unwrap().key_state, KeyState::PendingDeletion);
     cluster.advance_days(1);
     cluster.settle().await;
-    assert!(matches!(cluster.describe(HERE, &key_id).await, Err(KmsError::KeyNotFound(_))));
-    assert!(matches!(cluster.describe(HERE, "alias/app").await, Err(KmsError::AliasNotFound(_))));
+    assert_matches!(cluster.describe(HERE, &key_id).await, Err(KmsError::KeyNotFound(_)));
+    assert_matches!(cluster.describe(HERE, "alias/app").await, Err(KmsError::AliasNotFound(_)));
     assert_eq!(cluster.regional(HERE).stored_versions(&KeyId::parse(&key_id).unwrap()), 0);
-    assert!(matches!(cluster.decrypt(HERE, &blob).await, Err(KmsError::AccessDenied(_))));
+    assert_matches!(cluster.decrypt(HERE, &blob).await, Err(KmsError::AccessDenied(_)));
 }
 
 #[tokio::test]
@@ -87,7 +88,7 @@ async fn a_key_stays_disabled_after_its_deletion_is_cancelled() {
     let described = cluster.describe(HERE, &key_id).await.unwrap();
     assert_eq!((described.key_state, described.deletion_date), (KeyState::Disabled, None));
     let error = cancel(&cluster, &key_id).await.unwrap_err();
-    assert!(matches!(error, KmsError::InvalidState { fault: StateFault::NotPendingDeletion, .. }), "{error:?}");
+    assert_matches!(error, KmsError::InvalidState { fault: StateFault::NotPendingDeletion, .. });
     assert!(error.to_string().ends_with(" is not pending deletion."), "{error}");
 }
 
@@ -97,5 +98,5 @@ async fn a_cancellation_after_the_deletion_date_is_refused() {
     let key_id = cluster.key(HERE).await;
     schedule(&cluster, &key_id, Some(7)).await.unwrap();
     cluster.advance_days(7);
-    assert!(matches!(cancel(&cluster, &key_id).await, Err(KmsError::InvalidState { .. })));
+    assert_matches!(cancel(&cluster, &key_id).await, Err(KmsError::InvalidState { .. }));
 }

@@ -14,6 +14,7 @@ use kms_service::operations::retire_grant::RetireGrantRequest;
 use kms_service::operations::revoke_grant::RevokeGrantRequest;
 use kms_service::{Authenticated, KmsError};
 use kms_types::{EncryptionContext, GrantOperation, KmsOperation};
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 const HERE: &str = "us-east-1";
@@ -194,7 +195,7 @@ async fn grantee_of_another_account_needs_its_own_account_too_and_names_the_key_
     let encrypt = async |key_id: &str| encrypt_with(&cluster, HERE, carol().asks(()), key_id, &[]).await;
     let blob = encrypt(&key.to_string()).await.unwrap();
     // The bare ID means a key of her own account, which does not exist.
-    assert!(matches!(encrypt(key.key_id.as_str()).await, Err(KmsError::KeyNotFound(_))));
+    assert_matches!(encrypt(key.key_id.as_str()).await, Err(KmsError::KeyNotFound(_)));
     let request = DecryptRequest { ciphertext_blob: Some(blob), ..Default::default() };
     cluster.at(HERE).decrypt(user(CAROL, request.clone())).await.unwrap();
     // Together with a ciphertext of the key its bare ID suffices.
@@ -386,7 +387,7 @@ async fn retire_grant_does_not_reveal_which_keys_and_grants_exist() {
     let error = cluster.at(HERE).retire_grant(admin(ask(absent))).await.unwrap_err();
     assert_eq!(error.to_string(), format!("Key '{absent}' does not exist"));
     let error = cluster.at(HERE).retire_grant(admin(ask(&key.to_string()))).await.unwrap_err();
-    assert!(matches!(error, KmsError::GrantNotFound { .. }), "{error:?}");
+    assert_matches!(error, KmsError::GrantNotFound { .. });
 }
 
 #[tokio::test]

@@ -14,6 +14,7 @@ use kms_service::operations::retire_grant::RetireGrantRequest;
 use kms_service::operations::revoke_grant::RevokeGrantRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_types::{GrantId, GrantOperation, KeySpec, KeyUsage};
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HERE: &str = "us-east-1";
@@ -351,7 +352,7 @@ async fn retirable_grants_are_listed_for_principals_of_the_callers_account_only(
         ..Default::default()
     };
     let denied = cluster.at(HERE).list_retirable_grants(admin(of(ELSEWHERE))).await.unwrap_err();
-    assert!(matches!(denied, KmsError::AccessDenied(_)), "{denied:?}");
+    assert_matches!(denied, KmsError::AccessDenied(_));
     let denied = cluster.at(HERE).list_retirable_grants(user(ALICE, of(ALICE))).await.unwrap_err();
     assert_eq!(
         denied.to_string(),
@@ -361,7 +362,7 @@ async fn retirable_grants_are_listed_for_principals_of_the_callers_account_only(
         )
     );
     let unnamed = cluster.at(HERE).list_retirable_grants(admin(ListRetirableGrantsRequest::default())).await;
-    assert!(matches!(unnamed, Err(KmsError::Validation(_))), "{unnamed:?}");
+    assert_matches!(unnamed, Err(KmsError::Validation(_)));
     let malformed = cluster.at(HERE).list_retirable_grants(admin(of("bob"))).await.unwrap_err();
     assert_eq!(malformed, KmsError::InvalidPrincipal("bob".into()));
 }
@@ -372,7 +373,7 @@ async fn revoked_grant_is_gone_and_an_unknown_one_is_not_found() {
     let key_id = cluster.key(HERE).await;
     let created = create(&cluster, grant(&key_id)).await.unwrap();
     let denied = cluster.at(HERE).revoke_grant(user(ALICE, revocation(&key_id, created.grant_id))).await;
-    assert!(matches!(denied, Err(KmsError::AccessDenied(_))), "{denied:?}");
+    assert_matches!(denied, Err(KmsError::AccessDenied(_)));
     cluster.at(HERE).revoke_grant(admin(revocation(&key_id, created.grant_id))).await.unwrap();
     assert_eq!(all(&cluster, &key_id).await, []);
     let key = cluster.describe(HERE, &key_id).await.unwrap().arn;
@@ -427,16 +428,16 @@ async fn dry_run_changes_nothing_and_fails_as_the_real_run_would() {
     assert_eq!(create(&cluster, dry.clone()).await.unwrap_err(), KmsError::DryRun);
     assert_eq!(all(&cluster, &key_id).await, []);
     let created = create(&cluster, grant(&key_id)).await.unwrap();
-    assert!(matches!(create(&cluster, dry).await, Err(KmsError::LimitExceeded(_))));
+    assert_matches!(create(&cluster, dry).await, Err(KmsError::LimitExceeded(_)));
     let dry = RevokeGrantRequest { dry_run: true, ..revocation(&key_id, created.grant_id) };
     assert_eq!(cluster.at(HERE).revoke_grant(admin(dry.clone())).await, Err(KmsError::DryRun));
     let unknown = RevokeGrantRequest { grant_id: GrantId::from_bytes([1; 32]).to_string(), ..dry };
     let error = cluster.at(HERE).revoke_grant(admin(unknown)).await.unwrap_err();
-    assert!(matches!(error, KmsError::GrantNotFound { .. }), "{error:?}");
+    assert_matches!(error, KmsError::GrantNotFound { .. });
     let dry = RetireGrantRequest { grant_token: Some(created.grant_token), dry_run: true, ..Default::default() };
     assert_eq!(cluster.at(HERE).retire_grant(admin(dry.clone())).await, Err(KmsError::DryRun));
     let denied = cluster.at(HERE).retire_grant(user(ALICE, dry)).await;
-    assert!(matches!(denied, Err(KmsError::AccessDenied(_))), "{denied:?}");
+    assert_matches!(denied, Err(KmsError::AccessDenied(_)));
     assert_eq!(all(&cluster, &key_id).await.len(), 1);
 }
 

@@ -6,6 +6,7 @@ use kms_service::operations::create_alias::CreateAliasRequest;
 use kms_service::operations::create_key::CreateKeyRequest;
 use kms_service::operations::enable_key::EnableKeyRequest;
 use kms_types::KeySpec;
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -44,7 +45,7 @@ async fn each_wrong_name_has_its_own_error() {
     assert_eq!(text(&format!("arn:aws:kms:{HERE}:{ACCOUNT}:key/nonsense")).await, "Invalid keyId nonsense");
     assert_eq!(text(&format!("arn:aws:kms:eu-west-1:{ACCOUNT}:key/{missing}")).await, "Invalid arn eu-west-1");
     assert_eq!(text("alias/none").await, format!("Alias arn:aws:kms:{HERE}:{ACCOUNT}:alias/none is not found."));
-    assert!(matches!(cluster.describe(HERE, "arn:aws:kms").await, Err(KmsError::InvalidArn("Invalid identifier"))));
+    assert_matches!(cluster.describe(HERE, "arn:aws:kms").await, Err(KmsError::InvalidArn("Invalid identifier")));
 }
 
 #[tokio::test]
@@ -99,7 +100,7 @@ async fn key_quota_counts_the_keys_of_each_account_apart() {
     let of_other = || admin_of(OTHER_ACCOUNT, CreateKeyRequest::default());
     cluster.at(HERE).create_key(of_other()).await.unwrap();
     let error = cluster.at(HERE).create_key(of_other()).await.unwrap_err();
-    assert!(matches!(error, KmsError::LimitExceeded(_)), "{error:?}");
+    assert_matches!(error, KmsError::LimitExceeded(_));
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use kms_types::{
     DayLength, ExpirationModel, ImportType, KeyId, KeyMaterialId, KeySpec, KeyState, KmsOperation, RotationType,
     Timestamp, WrappingAlgorithm, WrappingKeySpec,
 };
+use std::assert_matches;
 use std::time::Duration;
 
 const HERE: &str = "us-east-1";
@@ -163,7 +164,7 @@ async fn unsupported_wrapping_is_refused() {
         [(A::RsaesPkcs1V15, W::Rsa2048), (A::Sm2Pke, W::Sm2), (A::Sm2Pke, W::Rsa2048), (A::RsaesOaepSha256, W::Sm2)]
     {
         let refused = cluster.import_parameters(HERE, &key_id, algorithm, spec).await;
-        assert!(matches!(refused, Err(KmsError::UnsupportedOperation(Some(_)))), "{algorithm} {spec}");
+        assert_matches!(refused, Err(KmsError::UnsupportedOperation(Some(_))), "{algorithm} {spec}");
     }
     let p521 = cluster.external_key(HERE, KeySpec::EccNistP521).await;
     cluster.import_parameters(HERE, &p521, A::RsaesOaepSha256, W::Rsa3072).await.unwrap();
@@ -279,7 +280,7 @@ async fn expiration_model_and_date_go_together() {
         (Some(KeyMaterialExpires), now.plus(year + Duration::from_millis(1))),
     ] {
         let refused = door.send(request(model, Some(date))).await;
-        assert!(matches!(refused, Err(KmsError::Validation(_))), "{model:?} {date:?}");
+        assert_matches!(refused, Err(KmsError::Validation(_)), "{model:?} {date:?}");
     }
     assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
     door.send(request(None, Some(now.plus(year)))).await.unwrap();
@@ -359,7 +360,7 @@ async fn deletion_destroys_the_material_and_keeps_its_id() {
     assert_eq!(versions(&cluster, &key_id).await, [(id, KeyMaterialState::Current, false, false)]);
     let unknown = KeyMaterialId::from_bytes([1; 32]);
     let error = cluster.delete_import(HERE, &key_id, Some(unknown)).await.unwrap_err();
-    assert!(matches!(error, KmsError::KeyMaterialNotFound { .. }), "{error:?}");
+    assert_matches!(error, KmsError::KeyMaterialNotFound { .. });
     door.import(&[7; 32]).await.unwrap();
     assert_eq!(cluster.decrypt(HERE, &blob).await.unwrap(), "x");
 }
@@ -383,7 +384,7 @@ async fn a_key_pending_deletion_refuses_imports_and_keeps_its_state_without_mate
     cluster.settle().await;
     let request = DescribeKeyRequest { key_id, grant_tokens: Vec::new() };
     let gone = cluster.at(HERE).describe_key(admin(request)).await;
-    assert!(matches!(gone, Err(KmsError::KeyNotFound(_))), "{gone:?}");
+    assert_matches!(gone, Err(KmsError::KeyNotFound(_)));
 }
 
 /// The key state matrix for the operations on imports and grants. PendingImport and PendingDeletion have their own
@@ -546,7 +547,7 @@ async fn import_type_and_material_id_must_match_the_material() {
         key_material_id: Some(first),
         ..door.request(&[2; 32])
     };
-    assert!(matches!(door.send(both).await, Err(KmsError::Validation(_))));
+    assert_matches!(door.send(both).await, Err(KmsError::Validation(_)));
     let named = ImportKeyMaterialRequest {
         import_type: Some(ImportType::ExistingKeyMaterial),
         key_material_id: Some(first),

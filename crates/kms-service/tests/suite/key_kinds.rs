@@ -5,6 +5,7 @@ use super::support::{Cluster, admin};
 use kms_service::KmsError;
 use kms_service::operations::create_key::CreateKeyRequest;
 use kms_types::{KeySpec, KeyState, KeyUsage, Origin};
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -103,7 +104,7 @@ async fn keys_cannot_be_created_in_custom_key_stores() {
     let cluster = Cluster::new(&[HERE]);
     for origin in [Origin::AwsCloudHsm, Origin::ExternalKeyStore] {
         let request = CreateKeyRequest { origin: Some(origin), ..Default::default() };
-        assert!(matches!(refusal(&cluster, request).await, KmsError::UnsupportedOperation(Some(_))));
+        assert_matches!(refusal(&cluster, request).await, KmsError::UnsupportedOperation(Some(_)));
         let custom_key_store_id = Some("cks-1234567890abcdef0".to_owned());
         let request = CreateKeyRequest { origin: Some(origin), custom_key_store_id, ..Default::default() };
         let expected = KmsError::CustomKeyStoreNotFound("cks-1234567890abcdef0".into());

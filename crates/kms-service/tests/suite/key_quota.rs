@@ -5,6 +5,7 @@ use futures::future::{join, join_all};
 use kms_service::KmsError;
 use kms_service::operations::create_key::CreateKeyRequest;
 use kms_types::{AccountId, KeyId};
+use std::assert_matches;
 use std::time::Duration;
 
 const A: &str = "us-east-1";
@@ -71,7 +72,7 @@ async fn a_replica_that_never_arrives_loses_its_place() {
     let cluster = cluster(1);
     let account = AccountId::parse(ACCOUNT).unwrap();
     cluster.at(B).published().reserve_replica(KeyId::multi_region([9; 16]), account, 1, cluster.now());
-    assert!(matches!(create(&cluster, false).await, Err(KmsError::LimitExceeded(_))));
+    assert_matches!(create(&cluster, false).await, Err(KmsError::LimitExceeded(_)));
 
     cluster.advance(Duration::from_secs(16));
     assert_eq!(create(&cluster, false).await, Ok(()));

@@ -11,6 +11,7 @@ use kms_service::operations::tag_resource::TagResourceRequest;
 use kms_service::operations::update_key_description::UpdateKeyDescriptionRequest;
 use kms_service::{KmsError, StateFault};
 use kms_types::{KeyState, KeyUsage, Origin};
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -36,7 +37,7 @@ async fn a_disabled_key_cannot_be_used_until_it_is_enabled() {
 
     let disabled = format!("arn:aws:kms:{HERE}:{ACCOUNT}:key/{key_id} is disabled.");
     let refused = |error: KmsError| {
-        assert!(matches!(error, KmsError::InvalidState { fault: StateFault::Disabled, .. }), "{error:?}");
+        assert_matches!(error, KmsError::InvalidState { fault: StateFault::Disabled, .. });
         assert_eq!(error.to_string(), disabled);
     };
     refused(cluster.encrypt(HERE, &key_id, "x").await.unwrap_err());

@@ -6,6 +6,7 @@ use kms_service::operations::import_key_material::ImportKeyMaterialRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::{KeyMisuse, KmsError};
 use kms_types::{ExpirationModel, KeySpec, KeyState, KeyUsage, KmsOperation};
+use std::assert_matches;
 use std::time::Duration;
 
 const HERE: &str = "us-east-1";
@@ -30,7 +31,7 @@ async fn each_operation_succeeds_for_authorised_callers_only() {
         for stranger in [unprivileged(()).caller, admin_of(OTHER_ACCOUNT, ()).caller] {
             for dry_run in [false, true] {
                 let error = cluster.perform(HERE, operation, &stranger, &arn, &input, dry_run).await.unwrap_err();
-                assert!(matches!(error, KmsError::AccessDenied(_)), "{operation:?}: {error:?}");
+                assert_matches!(error, KmsError::AccessDenied(_), "{operation:?}: {error:?}");
             }
         }
     }
@@ -85,7 +86,7 @@ async fn a_missing_key_is_not_found() {
         let text = format!("Key 'arn:aws:kms:{HERE}:111122223333:key/{absent}' does not exist");
         assert_eq!(error.to_string(), text, "{operation:?}");
         let denied = cluster.perform(HERE, operation, &unprivileged(()).caller, absent, b"x", false).await.unwrap_err();
-        assert!(matches!(denied, KmsError::AccessDenied(_)), "{operation:?}: {denied:?}");
+        assert_matches!(denied, KmsError::AccessDenied(_), "{operation:?}: {denied:?}");
     }
 }
 
@@ -106,7 +107,7 @@ async fn a_destroyed_key_cannot_be_used_from_the_cache() {
         cluster.at(HERE).schedule_key_deletion(admin(request)).await.unwrap();
         cluster.advance_days(8);
         cluster.settle().await;
-        assert!(matches!(perform().await.unwrap_err(), KmsError::KeyNotFound(_)));
+        assert_matches!(perform().await.unwrap_err(), KmsError::KeyNotFound(_));
         prepared_keys(&cluster, 0);
     }
 }

@@ -13,6 +13,7 @@ use kms_service::operations::re_encrypt::ReEncryptRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::{Authenticated, KmsError, RequestId};
 use kms_types::{KeyId, KmsOperation, Timestamp};
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -195,7 +196,7 @@ async fn a_deleted_key_has_no_last_use() {
     let id = KeyId::parse(&key_id).unwrap();
     assert!(cluster.at(A).published().read(|regional, _| regional.last_use(&id).is_none()));
     let gone = cluster.at(A).get_key_last_usage(admin(GetKeyLastUsageRequest { key_id })).await;
-    assert!(matches!(gone, Err(KmsError::KeyNotFound(_))), "{gone:?}");
+    assert_matches!(gone, Err(KmsError::KeyNotFound(_)));
 }
 
 #[tokio::test]

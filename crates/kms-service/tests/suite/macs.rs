@@ -6,6 +6,7 @@ use kms_service::KmsError;
 use kms_service::operations::generate_mac::GenerateMacRequest;
 use kms_service::operations::verify_mac::VerifyMacRequest;
 use kms_types::{KeySpec, KeyUsage, MacAlgorithm};
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -50,7 +51,7 @@ async fn an_algorithm_of_another_spec_is_refused_with_the_text_of_aws() {
     assert_eq!(error.to_string(), text);
     let error = cluster.at(HERE).verify_mac(admin(verify_mac(&key_id, b"mac", true))).await.unwrap_err();
     assert_eq!(error.to_string(), text);
-    assert!(matches!(error, KmsError::IncompatibleAlgorithm { .. }));
+    assert_matches!(error, KmsError::IncompatibleAlgorithm { .. });
 }
 
 #[tokio::test]

@@ -17,6 +17,7 @@ use kms_service::{
     UnknownPrincipals,
 };
 use kms_types::{AccountId, GrantOperation, IamName, IamPath, Partition, PrincipalId, RoleId};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -241,7 +242,7 @@ async fn unknown_principals_are_refused_only_where_the_configuration_says_so() {
     let (put, created, granted, assumed) = all(&strict).await;
     assert_eq!((put, created), (Some(malformed.clone()), Some(malformed)));
     assert_eq!(granted, Some(KmsError::InvalidPrincipal(ZOE.to_owned())));
-    assert!(matches!(assumed, Some(IdentityError::Policy(_))), "{assumed:?}");
+    assert_matches!(assumed, Some(IdentityError::Policy(_)));
     create_zoe(&strict).await;
     assert_eq!(all(&strict).await, (None, None, None, None));
 }
@@ -338,7 +339,7 @@ async fn a_stored_role_that_trusts_every_repository_is_reported_until_its_trust_
     let replace = |subject| {
         cluster.at(US).change_role(id.clone(), kms_core::control::identity::RoleChange::Trust(trust(subject)))
     };
-    assert!(matches!(replace("repo:*").await, Err(IdentityError::Policy(_))));
+    assert_matches!(replace("repo:*").await, Err(IdentityError::Policy(_)));
     replace("repo:shop/*").await.unwrap();
     assert_eq!(open_roles(), []);
 }

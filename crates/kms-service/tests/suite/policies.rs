@@ -7,6 +7,7 @@ use kms_service::operations::get_key_policy::GetKeyPolicyRequest;
 use kms_service::operations::list_key_policies::ListKeyPoliciesRequest;
 use kms_service::operations::put_key_policy::PutKeyPolicyRequest;
 use kms_service::operations::replicate_key::ReplicateKeyRequest;
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -97,7 +98,7 @@ async fn a_policy_that_locks_its_author_out_needs_the_bypass() {
 async fn an_invalid_or_too_large_document_is_refused() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.key(HERE).await;
-    assert!(matches!(put(&cluster, &key_id, "{}".into(), true).await, Err(KmsError::MalformedPolicy(_))));
+    assert_matches!(put(&cluster, &key_id, "{}".into(), true).await, Err(KmsError::MalformedPolicy(_)));
     let with_characters = |count: usize| {
         let policy = policy_for(ACCOUNT).replacen('{', r#"{"Id":"ID","#, 1);
         let others = policy.split_ascii_whitespace().map(str::len).sum::<usize>() - "ID".len();

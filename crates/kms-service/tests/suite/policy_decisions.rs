@@ -14,6 +14,7 @@ use kms_service::operations::tag_resource::TagResourceRequest;
 use kms_service::operations::update_primary_region::UpdatePrimaryRegionRequest;
 use kms_service::{AccessQuestion, KmsError, PromoteError, Promoter};
 use kms_types::EncryptionContext;
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 const HERE: &str = "us-east-1";
@@ -291,7 +292,7 @@ async fn moving_the_primary_needs_permission_by_the_key_policies_of_both_regions
     assert!(text.contains(&format!("on resource: arn:aws:kms:{THERE}:")), "{text}");
     let caller = alice.asks(()).caller;
     let plan = cluster.at(HERE).plan_promotion(Promoter::Principal(&caller), &key_id, THERE).await;
-    assert!(matches!(plan, Err(PromoteError::Kms(KmsError::AccessDenied(_)))), "{plan:?}");
+    assert_matches!(plan, Err(PromoteError::Kms(KmsError::AccessDenied(_))));
     cluster.at(HERE).plan_promotion(Promoter::Operator(&caller), &key_id, THERE).await.unwrap();
     // There, the requested Region is the replica's.
     let there = r#","Condition":{"StringEquals":{"aws:RequestedRegion":"eu-west-1","kms:PrimaryRegion":"eu-west-1","kms:MultiRegionKeyType":"REPLICA"}}"#;
@@ -320,7 +321,7 @@ async fn the_lockout_check_requires_the_caller_to_keep_access() {
         cluster.at(HERE).put_key_policy(who.asks(request)).await
     };
     let session = Person::new(SESSION).with(ALLOW_ALL);
-    assert!(matches!(put(&session, ALICE).await, Err(KmsError::MalformedPolicy(_))));
+    assert_matches!(put(&session, ALICE).await, Err(KmsError::MalformedPolicy(_)));
     put(&session, role).await.unwrap();
     // Effective at once, and only for the role's sessions.
     encrypts(&cluster, HERE, &Person::new(SESSION), &key_id).await.unwrap();

@@ -4,6 +4,7 @@ use super::support::{Cluster, Link, admin, region};
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::{PromoteError, PromotePlan, Promoted, Promoter};
 use kms_types::RotationType;
+use std::assert_matches;
 
 const A: &str = "us-east-1";
 const B: &str = "eu-west-1";
@@ -85,7 +86,7 @@ async fn a_changed_plan_is_not_executed() {
         .at(A)
         .promote(Promoter::Principal(&admin(()).caller), &key_id, B, |now| now.fingerprint() == agreed)
         .await;
-    assert!(matches!(stale, Err(PromoteError::StalePlan(_))), "{stale:?}");
+    assert_matches!(stale, Err(PromoteError::StalePlan(_)));
     assert_eq!(primary_seen_by(&cluster, A, &key_id).await, C);
 }
 
@@ -126,6 +127,6 @@ async fn a_minority_cannot_promote() {
 async fn a_single_region_key_cannot_be_promoted() {
     let cluster = Cluster::new(&[A, B, C]);
     let key_id = cluster.key(A).await;
-    assert!(matches!(plan(&cluster, A, &key_id, B).await, Err(PromoteError::NotMultiRegion(_))));
-    assert!(matches!(plan(&cluster, A, &key_id, "Mars").await, Err(PromoteError::RegionName)));
+    assert_matches!(plan(&cluster, A, &key_id, B).await, Err(PromoteError::NotMultiRegion(_)));
+    assert_matches!(plan(&cluster, A, &key_id, "Mars").await, Err(PromoteError::RegionName));
 }

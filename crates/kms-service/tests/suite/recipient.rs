@@ -11,6 +11,7 @@ use kms_service::operations::generate_random::GenerateRandomRequest;
 use kms_service::operations::put_key_policy::PutKeyPolicyRequest;
 use kms_service::{AttestationVerifier, Delivered, KmsError, Recipient, TrustRoots, Validation};
 use kms_types::{KeySpec, KeyUsage};
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -198,9 +199,9 @@ async fn a_policy_can_allow_a_single_image() {
         let opened = stage.decrypt(&blob, stage.recipient()).await.unwrap();
         assert_eq!(stage.open(&opened), b"secret", "{name}");
         // Denied without a document, and with the document of another image from the same authority.
-        assert!(matches!(stage.decrypt(&blob, None).await, Err(KmsError::AccessDenied(_))), "{name}");
+        assert_matches!(stage.decrypt(&blob, None).await, Err(KmsError::AccessDenied(_)), "{name}");
         let other = stage.recipient_in(&Enclave::new(0xb0));
-        assert!(matches!(stage.decrypt(&blob, other).await, Err(KmsError::AccessDenied(_))), "{name}");
+        assert_matches!(stage.decrypt(&blob, other).await, Err(KmsError::AccessDenied(_)), "{name}");
     }
 }
 
@@ -214,7 +215,7 @@ async fn registers_of_an_instance_do_not_count_as_those_of_an_enclave() {
     assert!(opened.plaintext().is_none());
     // The enclave's register 4 has the same content, but another condition key.
     assert_eq!(stage.enclave.register(4), value);
-    assert!(matches!(stage.decrypt(&blob, stage.recipient()).await, Err(KmsError::AccessDenied(_))));
+    assert_matches!(stage.decrypt(&blob, stage.recipient()).await, Err(KmsError::AccessDenied(_)));
 }
 
 #[tokio::test]

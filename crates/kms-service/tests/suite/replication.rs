@@ -7,6 +7,7 @@ use kms_service::operations::disable_key::DisableKeyRequest;
 use kms_service::operations::replicate_key::ReplicateKeyRequest;
 use kms_service::{KmsError, StateFault};
 use kms_types::{KeyId, KeyState};
+use std::assert_matches;
 
 const A: &str = "us-east-1";
 const B: &str = "eu-west-1";
@@ -122,7 +123,7 @@ async fn material_is_sealed_to_holding_regions_only() {
     // The first material is sealed to B, the staged one to both. C is a member and gets none.
     assert_eq!(sealed_to, [region(B), region(B), region(A)]);
     assert_eq!(cluster.regional(C).stored_versions(&KeyId::parse(&key_id).unwrap()), 0);
-    assert!(matches!(cluster.describe(C, &key_id).await, Err(KmsError::KeyNotFound(_))));
+    assert_matches!(cluster.describe(C, &key_id).await, Err(KmsError::KeyNotFound(_)));
 }
 
 #[tokio::test]
@@ -143,7 +144,7 @@ async fn each_wrong_replication_has_its_own_error() {
     assert_eq!(replicate(A, &key_id, A).await, Err(KmsError::service(here)));
     let partition = "The replica key Region must be in the same AWS partition as the primary key Region.";
     assert_eq!(replicate(A, &key_id, "cn-north-1").await, Err(KmsError::service(partition)));
-    assert!(matches!(replicate(A, &key_id, C).await, Err(KmsError::Validation(_))));
+    assert_matches!(replicate(A, &key_id, C).await, Err(KmsError::Validation(_)));
 }
 
 #[tokio::test]
@@ -151,7 +152,7 @@ async fn witness_gets_no_replica() {
     let cluster = Cluster::new(&[A, B]);
     cluster.join_witness(C);
     let key_id = cluster.multi_region_key(A).await;
-    assert!(matches!(cluster.replicate(A, &key_id, C).await, Err(KmsError::Validation(_))));
+    assert_matches!(cluster.replicate(A, &key_id, C).await, Err(KmsError::Validation(_)));
     let is_box_for_c = |body: &ControlBody| matches!(body, ControlBody::AddReplica(add) if add.replica == region(C));
     assert!(!cluster.control_commands().iter().any(|command| is_box_for_c(&command.body)));
 }
@@ -162,7 +163,7 @@ async fn disabled_primary_is_not_replicated() {
     let key_id = cluster.multi_region_key(A).await;
     cluster.at(A).disable_key(admin(DisableKeyRequest { key_id: key_id.clone() })).await.unwrap();
     let error = cluster.replicate(A, &key_id, B).await.unwrap_err();
-    assert!(matches!(error, KmsError::InvalidState { fault: StateFault::Disabled, .. }), "{error:?}");
+    assert_matches!(error, KmsError::InvalidState { fault: StateFault::Disabled, .. });
 }
 
 #[tokio::test]

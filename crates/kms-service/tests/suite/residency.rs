@@ -11,6 +11,7 @@ use kms_service::operations::tag_resource::TagResourceRequest;
 use kms_service::operations::untag_resource::UntagResourceRequest;
 use kms_service::operations::update_primary_region::UpdatePrimaryRegionRequest;
 use kms_types::{AccountId, KeyId};
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 const A: &str = "us-east-1";
@@ -192,7 +193,7 @@ async fn a_holder_that_a_rule_forbids_is_listed_and_gets_no_material() {
     assert_eq!(cluster.control_commands().len(), entries);
     cluster.publish_rules(A, Vec::new());
     cluster.at(A).synchronise(&set.key_id).await.unwrap();
-    assert!(matches!(cluster.control_commands()[entries].body, ControlBody::Recovery(RecoveryBody::ResealMaterial(_))));
+    assert_matches!(cluster.control_commands()[entries].body, ControlBody::Recovery(RecoveryBody::ResealMaterial(_)));
 }
 
 #[tokio::test]

@@ -24,6 +24,7 @@ use kms_types::{
     AccessKeyId, AccountId, ClusterId, GrantOperation, IamName, IamPath, KeyId, KeySpec, KeyState, PrincipalId,
     Timestamp,
 };
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -338,7 +339,7 @@ async fn a_region_that_awaits_changes_from_its_folder_does_not_say_that_anything
         service.describe_key(unprivileged(by_alias)).await.unwrap_err(),
     ];
     for error in errors().await.into_iter().chain(of_aliases) {
-        assert!(matches!(error, KmsError::Restoring), "{error}");
+        assert_matches!(error, KmsError::Restoring);
     }
     assert_eq!(after.decrypt(HERE, &old).await.unwrap(), "old", "it serves what it has");
 
@@ -355,7 +356,7 @@ async fn a_region_that_waits_for_its_folder_imports_known_material_only() {
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
     let door = cluster.door(HERE, &key_id).await;
     cluster.at(HERE).published().set_folder(false, true);
-    assert!(matches!(door.import(&[7; 32]).await, Err(KmsError::Restoring)));
+    assert_matches!(door.import(&[7; 32]).await, Err(KmsError::Restoring));
     for waits in [false, true] {
         cluster.at(HERE).published().set_folder(false, waits);
         door.import(&[7; 32]).await.unwrap();

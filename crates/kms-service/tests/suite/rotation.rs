@@ -13,6 +13,7 @@ use kms_service::operations::list_key_rotations::{
 };
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_types::{KeyMaterialId, RotationType};
+use std::assert_matches;
 use std::time::Duration;
 
 const HERE: &str = "us-east-1";
@@ -197,5 +198,5 @@ async fn an_on_demand_rotation_close_to_an_automatic_one_is_refused() {
     let key_id = cluster.key(HERE).await;
     enable(&cluster, &key_id, Some(90)).await.unwrap();
     cluster.advance_days(90);
-    assert!(matches!(cluster.rotate(HERE, &key_id).await, Err(KmsError::Conflict(_))));
+    assert_matches!(cluster.rotate(HERE, &key_id).await, Err(KmsError::Conflict(_)));
 }

@@ -4,6 +4,7 @@ use crate::support::{ACCOUNT, Cluster};
 use kms_core::control::{ControlBody, RecoveryBody, RegionRole, RegisterRegion};
 use kms_service::{Identities, IdentityError, NewRole};
 use kms_types::{AccountId, IamName, IamPath, RoleId};
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,9 +124,9 @@ async fn an_invalid_trust_policy_is_refused_before_the_proposal() {
     let without_principal = r#"{"Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
     for trust in ["", "{}", without_principal] {
         let refused = cluster.at(US).create_role(NewRole { trust: trust.to_owned(), ..new_role() }).await;
-        assert!(matches!(refused, Err(IdentityError::Policy(_))), "{trust}: {refused:?}");
+        assert_matches!(refused, Err(IdentityError::Policy(_)), "{trust}: {refused:?}");
     }
     let refused = cluster.at(US).create_role(NewRole { max_session_seconds: Some(43_201), ..new_role() }).await;
-    assert!(matches!(refused, Err(IdentityError::Invalid(_))), "{refused:?}");
+    assert_matches!(refused, Err(IdentityError::Invalid(_)));
     assert_eq!(cluster.at(US).published().read(|_, control| control.identities().roles().count()), 0);
 }

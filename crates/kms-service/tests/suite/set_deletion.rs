@@ -5,6 +5,7 @@ use kms_service::KmsError;
 use kms_service::operations::cancel_key_deletion::CancelKeyDeletionRequest;
 use kms_service::operations::schedule_key_deletion::{ScheduleKeyDeletionRequest, ScheduleKeyDeletionResponse};
 use kms_types::{KeyId, KeyState};
+use std::assert_matches;
 use std::time::Duration;
 
 const A: &str = "us-east-1";
@@ -28,7 +29,7 @@ async fn deleting_a_replica_deletes_its_material_and_nothing_else() {
     assert_eq!(schedule(&cluster, B, &key_id).await.key_state, KeyState::PendingDeletion);
     cluster.advance_days(7);
     cluster.settle().await;
-    assert!(matches!(cluster.describe(B, &key_id).await, Err(KmsError::KeyNotFound(_))));
+    assert_matches!(cluster.describe(B, &key_id).await, Err(KmsError::KeyNotFound(_)));
     assert_eq!(versions(&cluster, B, &key_id), 0);
     for at in [A, C] {
         let set = cluster.describe(at, &key_id).await.unwrap().multi_region.unwrap();
@@ -53,7 +54,7 @@ async fn the_waiting_period_of_a_primary_starts_after_the_deletion_of_its_replic
     assert_eq!(waiting.key_state, KeyState::PendingReplicaDeletion);
     assert_eq!((waiting.deletion_date, waiting.pending_deletion_window_in_days), (None, Some(7)));
     cluster.encrypt(B, &key_id, "replicas stay in use").await.unwrap();
-    assert!(matches!(cluster.replicate(A, &key_id, C).await, Err(KmsError::InvalidState { .. })));
+    assert_matches!(cluster.replicate(A, &key_id, C).await, Err(KmsError::InvalidState { .. }));
 
     schedule(&cluster, B, &key_id).await;
     cluster.advance_days(7);
@@ -65,7 +66,7 @@ async fn the_waiting_period_of_a_primary_starts_after_the_deletion_of_its_replic
 
     cluster.advance_days(7);
     cluster.settle().await;
-    assert!(matches!(cluster.describe(A, &key_id).await, Err(KmsError::KeyNotFound(_))));
+    assert_matches!(cluster.describe(A, &key_id).await, Err(KmsError::KeyNotFound(_)));
     assert_eq!(versions(&cluster, A, &key_id), 0);
     for at in [A, B, C] {
         assert!(cluster.at(at).published().read(|_, control| control.key_sets().next().is_none()), "{at}");
@@ -94,7 +95,7 @@ async fn a_replica_is_not_deleted_without_a_majority() {
     assert_eq!(cluster.describe(B, &key_id).await.unwrap().key_state, KeyState::PendingDeletion);
     cluster.set_link(B, Link::Up);
     cluster.settle().await;
-    assert!(matches!(cluster.describe(B, &key_id).await, Err(KmsError::KeyNotFound(_))));
+    assert_matches!(cluster.describe(B, &key_id).await, Err(KmsError::KeyNotFound(_)));
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use kms_service::KmsError;
 use kms_service::operations::import_key_material::ImportKeyMaterialRequest;
 use kms_service::operations::list_key_rotations::KeyMaterialState;
 use kms_types::{ImportType, KeyId, KeyMaterialId, KeySpec, KeyState};
+use std::assert_matches;
 use std::time::Duration;
 
 const A: &str = "us-east-1";
@@ -58,7 +59,7 @@ async fn a_replica_needs_the_same_material_and_then_decrypts_the_same_ciphertext
     assert_eq!(cluster.describe(B, &key_id).await.unwrap().current_key_material_id, id);
     let door = cluster.door(B, &key_id).await;
     let wrong = door.import(&[2; 32]).await;
-    assert!(matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_))), "{wrong:?}");
+    assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)));
     assert_eq!(door.import_as(ImportType::ExistingKeyMaterial, &[1; 32]).await.unwrap(), id);
     assert_eq!(state(&cluster, B, &key_id).await, KeyState::Enabled);
     assert_eq!(cluster.decrypt(B, &blob).await.unwrap(), "from A");
@@ -102,7 +103,7 @@ async fn new_material_becomes_current_after_all_imports_by_a_rotation_of_the_pri
     // A replica refuses material that its primary does not have.
     let door_b = cluster.door(B, &key_id).await;
     let refused = door_b.import_as(ImportType::NewKeyMaterial, &[2; 32]).await;
-    assert!(matches!(refused, Err(KmsError::UnsupportedOperation(Some(_)))), "{refused:?}");
+    assert_matches!(refused, Err(KmsError::UnsupportedOperation(Some(_))));
 
     let door_a = cluster.door(A, &key_id).await;
     let described = ImportKeyMaterialRequest {
@@ -202,7 +203,7 @@ async fn deletion_and_expiry_in_one_region_do_not_affect_the_others() {
     for at in [A, C] {
         let door = cluster.door(at, &key_id).await;
         let wrong = door.import(&[2; 32]).await;
-        assert!(matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_))), "{at}: {wrong:?}");
+        assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)), "{at}: {wrong:?}");
         door.import(&[1; 32]).await.unwrap();
         assert_eq!(cluster.decrypt(at, &blob).await.unwrap(), "x");
     }
@@ -261,7 +262,7 @@ async fn an_interrupted_import_is_continued() {
     cluster.settle().await;
     assert_eq!(state(&cluster, A, &key_id).await, KeyState::Enabled);
     let known = door.import_as(ImportType::NewKeyMaterial, &[1; 32]).await;
-    assert!(matches!(known, Err(KmsError::IncorrectKeyMaterial(_))), "{known:?}");
+    assert_matches!(known, Err(KmsError::IncorrectKeyMaterial(_)));
 }
 
 #[tokio::test]
@@ -276,13 +277,13 @@ async fn every_region_of_an_asymmetric_key_needs_the_same_private_key() {
     for at in [A, B] {
         let door = cluster.door(at, &key_id).await;
         let wrong = door.import(&other).await;
-        assert!(matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_))), "{at}: {wrong:?}");
+        assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)), "{at}: {wrong:?}");
         door.import(&material).await.unwrap();
         assert_eq!(state(&cluster, at, &key_id).await, KeyState::Enabled, "{at}");
     }
     cluster.delete_import(A, &key_id, None).await.unwrap();
     cluster.settle().await;
     let wrong = cluster.door(A, &key_id).await.import(&other).await;
-    assert!(matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_))), "{wrong:?}");
+    assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)));
     assert_eq!(state(&cluster, B, &key_id).await, KeyState::Enabled);
 }

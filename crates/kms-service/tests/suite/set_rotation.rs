@@ -7,6 +7,7 @@ use kms_service::operations::get_key_rotation_status::GetKeyRotationStatusReques
 use kms_service::operations::list_key_rotations::{IncludeKeyMaterial, ListKeyRotationsRequest};
 use kms_service::{AuditDetails, KmsError};
 use kms_types::{KeyId, KeyMaterialId, RotationType, Timestamp};
+use std::assert_matches;
 use std::collections::BTreeSet;
 
 const A: &str = "us-east-1";
@@ -80,7 +81,7 @@ async fn a_rotation_waits_for_a_disconnected_region_and_ends_when_it_returns() {
     assert_eq!(on_demand_since(&cluster, A, &key_id).await, Some(started));
     assert_eq!(on_demand_since(&cluster, B, &key_id).await, Some(started));
     assert_eq!(rotations(&cluster, A, &key_id).await, []);
-    assert!(matches!(cluster.rotate(A, &key_id).await, Err(KmsError::Conflict(_))));
+    assert_matches!(cluster.rotate(A, &key_id).await, Err(KmsError::Conflict(_)));
 
     cluster.set_link(C, Link::Up);
     cluster.settle().await;
@@ -144,15 +145,15 @@ async fn a_ciphertext_with_an_invented_material_id_is_invalid_if_the_majority_do
 async fn activating_without_a_region_needs_all_others() {
     let cluster = Cluster::new(&[A, B, C, "us-west-2", "eu-north-1"]);
     let key_id = cluster.key_in(&[A, B, C]).await;
-    assert!(matches!(activate_without(&cluster, A, &key_id, C).await, Err(KmsError::UnsupportedOperation(_))));
+    assert_matches!(activate_without(&cluster, A, &key_id, C).await, Err(KmsError::UnsupportedOperation(_)));
     cluster.set_link(B, Link::Away);
     cluster.set_link(C, Link::Away);
     let before = current(&cluster, A, &key_id).await;
     cluster.rotate(A, &key_id).await.unwrap();
     cluster.settle().await;
-    assert!(matches!(activate_without(&cluster, A, &key_id, C).await, Err(KmsError::UnsupportedOperation(_))));
+    assert_matches!(activate_without(&cluster, A, &key_id, C).await, Err(KmsError::UnsupportedOperation(_)));
     assert_eq!(current(&cluster, A, &key_id).await, before);
-    assert!(matches!(activate_without(&cluster, A, &key_id, "us-west-2").await, Err(KmsError::ReplicaNotFound { .. })));
+    assert_matches!(activate_without(&cluster, A, &key_id, "us-west-2").await, Err(KmsError::ReplicaNotFound { .. }));
 }
 
 #[tokio::test]

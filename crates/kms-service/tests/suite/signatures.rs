@@ -7,6 +7,7 @@ use kms_service::operations::get_public_key::GetPublicKeyRequest;
 use kms_service::operations::sign::SignRequest;
 use kms_service::operations::verify::VerifyRequest;
 use kms_types::{KeySpec, KeyUsage, MessageType, SigningAlgorithm};
+use std::assert_matches;
 
 const HERE: &str = "us-east-1";
 
@@ -202,7 +203,7 @@ async fn algorithm_of_another_spec_is_refused() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = signing_key(&cluster, KeySpec::EccNistP384).await;
     let error = refusal(&cluster, sign(&key_id, false)).await;
-    assert!(matches!(error, KmsError::IncompatibleAlgorithm { .. }));
+    assert_matches!(error, KmsError::IncompatibleAlgorithm { .. });
     assert_eq!(error.to_string(), "Algorithm ECDSA_SHA_256 is incompatible with key spec ECC_NIST_P384.");
 }
 

@@ -14,6 +14,7 @@ use kms_service::operations::list_keys::ListKeysRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::operations::update_primary_region::UpdatePrimaryRegionRequest;
 use kms_types::KeyId;
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 const A: &str = "us-east-1";
@@ -193,7 +194,7 @@ async fn a_move_that_had_no_effect_is_checked_again_when_it_is_repeated() {
     schedule_deletion(&cluster, B, &key_id).await;
 
     let refusal = move_key(&cluster, &key_id, A, B).await.unwrap_err();
-    assert!(matches!(refusal, KmsError::InvalidState { .. }), "{refusal:?}");
+    assert_matches!(refusal, KmsError::InvalidState { .. });
 }
 
 #[tokio::test]
@@ -216,7 +217,7 @@ async fn a_replica_that_is_pending_deletion_is_not_returned_as_a_new_one() {
     schedule_deletion(&cluster, B, &key_id).await;
 
     let refusal = cluster.replicate(A, &key_id, B).await.unwrap_err();
-    assert!(matches!(refusal, KmsError::AlreadyExists(_)), "{refusal:?}");
+    assert_matches!(refusal, KmsError::AlreadyExists(_));
 }
 
 #[tokio::test]
@@ -227,7 +228,7 @@ async fn a_repetition_is_refused_like_a_new_request_once_the_key_is_pending_dele
     schedule_deletion(&cluster, A, &key_id).await;
 
     let refusal = cluster.replicate(A, &key_id, B).await.unwrap_err();
-    assert!(matches!(refusal, KmsError::InvalidState { .. }), "{refusal:?}");
+    assert_matches!(refusal, KmsError::InvalidState { .. });
 }
 
 #[tokio::test]
@@ -261,7 +262,7 @@ async fn repeated_replications_rotations_and_primary_moves_succeed() {
     cluster.settle().await;
     assert_eq!(cluster.replicate(A, &key_id, C).await.unwrap().replica_key_metadata.arn.region, region(C));
     let again = cluster.replicate(A, &key_id, C).await.unwrap_err();
-    assert!(matches!(again, KmsError::AlreadyExists(_)), "{again:?}");
+    assert_matches!(again, KmsError::AlreadyExists(_));
 
     cluster.set_link(A, Link::Deaf);
     assert_eq!(move_key(&cluster, &key_id, A, B).await, Err(lost));

@@ -4,6 +4,7 @@ use super::support::{ACCOUNT, Cluster, Link, admin, region};
 use kms_service::operations::disable_key::DisableKeyRequest;
 use kms_service::operations::update_primary_region::UpdatePrimaryRegionRequest;
 use kms_service::{KmsError, StateFault};
+use std::assert_matches;
 
 const A: &str = "us-east-1";
 const B: &str = "eu-west-1";
@@ -66,7 +67,7 @@ async fn a_replica_that_is_not_ready_or_missing_cannot_become_primary() {
     let key_id = cluster.multi_region_key(A).await;
     cluster.replicate(A, &key_id, B).await.unwrap();
     let error = update(&cluster, A, &key_id, B).await.unwrap_err();
-    assert!(matches!(error, KmsError::InvalidState { fault: StateFault::Creating, .. }), "{error:?}");
+    assert_matches!(error, KmsError::InvalidState { fault: StateFault::Creating, .. });
     cluster.settle().await;
     cluster.set_link(B, Link::Away);
     assert_eq!(update(&cluster, A, &key_id, B).await, Err(KmsError::DependencyTimeout));

@@ -119,6 +119,7 @@ pub fn warnings(members: &[Member]) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::node_directory::DEFAULTS;
+    use std::assert_matches;
 
     fn region(name: &str) -> RegionName {
         RegionName::parse(name).unwrap()
@@ -156,7 +157,7 @@ mod tests {
             ("b", Some(place("eu-north-1", "a", Some(1))), "us-east-1 and eu-north-1 are both on a"),
         ] {
             let found = warned(second_host, witness);
-            assert!(matches!(&found[..], [one] if one.contains(expected)), "{found:?}");
+            assert_matches!(&found[..], [one] if one.contains(expected), "{found:?}");
         }
     }
 }

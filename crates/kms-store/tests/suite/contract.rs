@@ -1,5 +1,6 @@
 //! The contract of `Store`, checked on both implementations, with restarts and crashes in between.
 
+use std::assert_matches;
 use std::{
     collections::BTreeMap,
     fs,
@@ -247,11 +248,9 @@ fn keys_and_values_beyond_the_limits_are_refused_with_their_batch() {
             batch.put(key, value);
             store.write(Keyspace::Node, batch)
         };
-        assert!(matches!(write(vec![0; 1025], vec![]), Err(StoreError::KeyTooLong { length: 1025, limit: 1024 })));
+        assert_matches!(write(vec![0; 1025], vec![]), Err(StoreError::KeyTooLong { length: 1025, limit: 1024 }));
         let long = 16 * 1024 * 1024 + 1;
-        assert!(
-            matches!(write(vec![0], vec![0; long]), Err(StoreError::ValueTooLong { length, .. }) if length == long)
-        );
+        assert_matches!(write(vec![0], vec![0; long]), Err(StoreError::ValueTooLong { length, .. }) if length == long);
         assert_eq!(store.get(Keyspace::Node, b"beside").unwrap(), None);
         write(vec![0; 1024], vec![1; 1000]).unwrap();
         store.barrier().unwrap();
@@ -275,9 +274,9 @@ fn a_failed_barrier_stops_the_memory_store() {
     let store = MemoryStore::new();
     put(&store, Keyspace::Node, &[(b"k", b"v")]);
     store.fail_next_barrier();
-    assert!(matches!(store.barrier(), Err(StoreError::Io { .. })));
-    assert!(matches!(store.barrier(), Err(StoreError::Poisoned { .. })));
-    assert!(matches!(store.write(Keyspace::Node, WriteBatch::new()), Err(StoreError::Poisoned { .. })));
+    assert_matches!(store.barrier(), Err(StoreError::Io { .. }));
+    assert_matches!(store.barrier(), Err(StoreError::Poisoned { .. }));
+    assert_matches!(store.write(Keyspace::Node, WriteBatch::new()), Err(StoreError::Poisoned { .. }));
     assert_eq!(store.crash().get(Keyspace::Node, b"k").unwrap(), None);
 }
 

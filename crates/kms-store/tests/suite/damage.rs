@@ -1,5 +1,6 @@
 //! Checks that `SledStore::open` refuses a directory in use, a damaged database and an unknown format.
 
+use std::assert_matches;
 use std::{fs, path::Path};
 
 use kms_store::{Corruption, Keyspace, SledStore, Store, StoreError, StoreOptions, WriteBatch};
@@ -22,7 +23,7 @@ fn filled() -> tempfile::TempDir {
 
 fn assert_corrupt(directory: &Path) {
     let opened = open(directory);
-    assert!(matches!(opened, Err(StoreError::Corrupt { .. })), "{opened:?}");
+    assert_matches!(opened, Err(StoreError::Corrupt { .. }));
 }
 
 #[test]
@@ -30,7 +31,7 @@ fn a_directory_that_is_open_elsewhere_is_in_use() {
     let directory = filled();
     let store = open(directory.path()).unwrap();
     let second = open(directory.path());
-    assert!(matches!(&second, Err(StoreError::InUse { directory: named }) if named == directory.path()), "{second:?}");
+    assert_matches!(&second, Err(StoreError::InUse { directory: named }) if named == directory.path());
     drop(store);
     drop(open(directory.path()).unwrap());
 }
@@ -52,7 +53,7 @@ fn an_emptied_database_is_corrupt() {
     fs::remove_dir_all(directory.path().join("sled")).unwrap();
     fs::create_dir(directory.path().join("sled")).unwrap();
     let opened = open(directory.path());
-    assert!(matches!(opened, Err(StoreError::Corrupt { damage: Corruption::Creation })), "{opened:?}");
+    assert_matches!(opened, Err(StoreError::Corrupt { damage: Corruption::Creation }));
 }
 
 #[test]
@@ -79,7 +80,7 @@ fn an_unknown_format_is_refused() {
     store.write(Keyspace::Node, batch).unwrap();
     drop(store);
     let opened = open(directory.path());
-    assert!(matches!(opened, Err(StoreError::UnknownFormat { found: 2, supported: 1 })), "{opened:?}");
+    assert_matches!(opened, Err(StoreError::UnknownFormat { found: 2, supported: 1 }));
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn a_directory_that_cannot_be_created_is_an_io_error() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("file"), b"").unwrap();
     let opened = open(&root.path().join("file/store"));
-    assert!(matches!(opened, Err(StoreError::Io { .. })), "{opened:?}");
+    assert_matches!(opened, Err(StoreError::Io { .. }));
 }
 
 #[test]

@@ -14,6 +14,7 @@ use kms_core::recovery::legacy::Generation;
 use kms_core::recovery::restore::{Action, Consent, Offer, Present, Restorer, Stamping, Terms};
 use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Property, Resolution};
 use kms_types::{DayLength, ImportType, KeyState, NameEpoch};
+use std::assert_matches;
 
 /// A time after every date of these tests.
 const LATE: Timestamp = Timestamp::from_millis(1_000);
@@ -152,7 +153,7 @@ impl Site {
         }
         requests.into_iter().for_each(|body| self.edit(body));
         assert_eq!(self.due(Knowledge::MayBeBehind), []);
-        assert!(matches!(self.task(Knowledge::MayBeBehind), None | Some(Task::Wait)));
+        assert_matches!(self.task(Knowledge::MayBeBehind), None | Some(Task::Wait));
         // The second round adds the tombstones of what the first has destroyed.
         for _ in 0..2 {
             for body in baseline.corrections(&self.state, &self.log.state, is_copy) {
@@ -459,7 +460,7 @@ fn a_new_disk_takes_a_late_policy_of_the_lost_one_before_the_key_is_usable() {
     let Some(Task::Submit(merge)) = site.task(Knowledge::Current) else { panic!("the material comes first") };
     site.edit(merge);
     assert_eq!(&*site.state.key(&key()).unwrap().policy, "strict");
-    assert!(matches!(site.task(Knowledge::Current), Some(Task::Install(_))));
+    assert_matches!(site.task(Knowledge::Current), Some(Task::Install(_)));
 }
 
 #[test]

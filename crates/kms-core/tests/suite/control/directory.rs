@@ -4,6 +4,7 @@ use super::{Log, a, at, b, sealed};
 use kms_core::control::identity::{CreatePrincipal, IdentityBody, PrincipalChange, RecipientBox, RecipientBoxes};
 use kms_core::control::{ControlBody, FormatLevel, Refusal, RegionRole, RegisterRegion};
 use kms_types::{AccessKeyId, AccountId, IamName, IamPath, PrincipalId, RegionName};
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 impl Log {
@@ -178,6 +179,6 @@ fn a_witness_cannot_change_the_directory() {
     log.does(&c(), register(b"", RegionRole::Witness));
     let before = log.state.identities().clone();
     let (outcome, _) = log.apply(&c(), ControlBody::Identity(create(user("alice", None))));
-    assert!(matches!(outcome, kms_core::control::ControlOutcome::Refused(_)));
+    assert_matches!(outcome, kms_core::control::ControlOutcome::Refused(_));
     assert_eq!(*log.state.identities(), before);
 }

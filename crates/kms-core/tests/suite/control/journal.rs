@@ -6,6 +6,7 @@ use kms_core::control::{
     ControlBody, ControlCommand, ControlOutcome, ControlState, JOURNAL_MAX, ProposalId, SetRotation, SharedChange,
 };
 use kms_types::RegionName;
+use std::assert_matches;
 
 /// Turns rotation off, which is accepted only from the primary Region.
 fn apply(state: &mut ControlState, region: &RegionName, index: u64) -> ControlOutcome {
@@ -20,7 +21,7 @@ fn apply(state: &mut ControlState, region: &RegionName, index: u64) -> ControlOu
 fn the_journal_has_region_and_index_of_each_change_and_no_refusals() {
     let mut state = Log::with_key(true).state;
     assert_eq!(apply(&mut state, &a(), 70), ControlOutcome::Done);
-    assert!(matches!(apply(&mut state, &b(), 71), ControlOutcome::Refused(_)));
+    assert_matches!(apply(&mut state, &b(), 71), ControlOutcome::Refused(_));
     assert_eq!(apply(&mut state, &a(), 72), ControlOutcome::Done);
     let entries: Vec<_> = state.journal_after(69).map(|e| (e.index, e.region.clone(), e.change)).collect();
     assert_eq!(entries, [(70, a(), SharedChange::SetRotation), (72, a(), SharedChange::SetRotation)]);

@@ -8,6 +8,7 @@ use kms_core::control::{ControlBody, ControlChange, FormatLevel, OperatorBody};
 use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{LostChanges, SharedItem, keep_latest};
 use kms_types::{CertificateId, IamPath, Rights};
+use std::assert_matches;
 
 fn cluster_at(level: FormatLevel) -> Log {
     let mut log = Log::with_key_at(FormatLevel::FIRST, true);
@@ -184,5 +185,5 @@ fn a_text_from_the_lost_end_gives_nothing_to_a_later_user_of_its_name() {
     leader.does(&a(), leader.state.identities().revision().unwrap().end_epoch());
     leader.changes(IdentityBody::DeletePrincipal { id: name("bob") });
     leader.changes(create("bob"));
-    assert!(matches!(leader.state.identities().meant(BOB, written), Meant::Gone { .. }));
+    assert_matches!(leader.state.identities().meant(BOB, written), Meant::Gone { .. });
 }

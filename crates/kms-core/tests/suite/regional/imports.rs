@@ -3,6 +3,7 @@
 use super::*;
 use kms_core::regional::{ExpectMaterial, ImportMaterial};
 use kms_types::{ImportType, KeyState, KmsOperation};
+use std::assert_matches;
 
 const NEW: ImportType = ImportType::NewKeyMaterial;
 const EXISTING: ImportType = ImportType::ExistingKeyMaterial;
@@ -111,7 +112,7 @@ fn new_material_has_no_effect_until_its_rotation() {
     region.does(rotate_to_imported());
     assert_eq!(region.current(), Some(material(2).material_id));
     assert_eq!(region.key(1).on_demand_rotations, 1);
-    assert!(matches!(region.key(1).materials[1].rotation, Some((RotationType::OnDemand, _))));
+    assert_matches!(region.key(1).materials[1].rotation, Some((RotationType::OnDemand, _)));
     region.refuses(rotate_to_imported(), Refusal::NothingPending);
     region.does(import(3, NEW));
 }

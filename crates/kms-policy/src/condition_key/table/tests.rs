@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::condition_key::ConditionKey;
+use std::assert_matches;
 
 const TAGGING_IN_IAM: &str = "iam:CreateInstanceProfile iam:TagInstanceProfile iam:CreatePolicy \
                               iam:CreateRole iam:CreateUser iam:TagPolicy iam:TagRole iam:TagUser";
@@ -194,7 +195,7 @@ fn a_deny_needs_an_action_with_all_its_keys_and_the_actions_as_which_aws_calls()
             r#"["kms:GenerateDataKey","kms:Decrypt"]"#,
             r#"["kms:ReEncrypt*","kms:Encrypt"]"#,
         ] {
-            assert!(matches!(deny(actions), Err(crate::PolicyError::UnsuppliedXksKey(_))), "{actions}");
+            assert_matches!(deny(actions), Err(crate::PolicyError::UnsuppliedXksKey(_)), "{actions}");
         }
         for actions in [r#""kms:*""#, r#""kms:Decrypt""#, r#"["kms:GenerateDataKey","kms:Encrypt"]"#] {
             deny(actions).unwrap();

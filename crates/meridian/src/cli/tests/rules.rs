@@ -3,6 +3,7 @@
 use crate::cli::{command, help};
 use clap::{Arg, Command};
 use std::any::TypeId;
+use std::assert_matches;
 use std::time::Duration;
 
 /// Returns every command with its path, such as `meridian audit tail`.
@@ -53,7 +54,7 @@ fn every_value_for_a_time_is_a_duration_or_a_time() {
         let is_time = has_word(&names, words) || argument.get_value_parser().type_id() == TypeId::of::<Duration>();
         // The operator copies this name of a replica from a question of the restore.
         if is_time && value_name(&argument) != "KEY-ID@TIME" {
-            assert!(matches!(value_name(&argument), "DURATION" | "TIME"), "{place}: use a parser of cli/time.rs");
+            assert_matches!(value_name(&argument), "DURATION" | "TIME", "{place}: use a parser of cli/time.rs");
         }
     }
 }
