@@ -10,7 +10,6 @@ use kms_aws_client::process::{Issued, Process};
 use kms_crypto::SecretAccessKey;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -121,7 +120,7 @@ impl Keychain {
     }
 
     /// Reads the files regularly, and whenever a call has a new access key.
-    pub(crate) async fn follow_files(&self) -> Infallible {
+    pub(crate) async fn follow_files(&self) -> ! {
         let mut last_error = None;
         loop {
             let _elapsed = timeout(FILES_PERIOD, self.files.wanted.notified()).await;
@@ -154,7 +153,7 @@ impl Keychain {
     }
 
     /// Runs the processes at the start, at a reload, and whenever a call has an access key that no file has.
-    pub(crate) async fn run_processes(&self) -> Infallible {
+    pub(crate) async fn run_processes(&self) -> ! {
         loop {
             self.commands.wanted.notified().await;
             let began = Instant::now();

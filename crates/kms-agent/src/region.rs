@@ -8,7 +8,6 @@ use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use kms_types::RegionName;
 use parking_lot::Mutex;
-use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
@@ -90,7 +89,7 @@ impl Region {
     }
 
     /// Probes the Region at the start, on request, and whenever calls give no evidence.
-    pub(crate) async fn watch(&self) -> Infallible {
+    pub(crate) async fn watch(&self) -> ! {
         loop {
             match self.probe().await {
                 Ok(true) => self.record(Health::answered),

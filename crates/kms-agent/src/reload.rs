@@ -2,7 +2,6 @@
 
 use crate::relay::Relay;
 use crate::settings::{Authorities, Settings};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -12,7 +11,7 @@ use tokio::time::sleep;
 const FILES_PERIOD: Duration = Duration::from_secs(2);
 
 /// Keeps the relay's settings current. `authorities` are those with which it has started.
-pub(crate) async fn run(relay: &Relay, mut authorities: Authorities, mut signals: mpsc::Receiver<()>) -> Infallible {
+pub(crate) async fn run(relay: &Relay, mut authorities: Authorities, mut signals: mpsc::Receiver<()>) -> ! {
     loop {
         tokio::select! {
             Some(()) = signals.recv() => match read_all(relay) {

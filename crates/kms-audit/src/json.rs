@@ -4,6 +4,7 @@
 //! string or the line, nor control the terminal of a reader.
 
 use crate::calendar::push_event_time;
+use core::fmt::NumBuffer;
 use kms_types::{AccountId, Timestamp, ascii};
 use uuid::Uuid;
 
@@ -202,7 +203,7 @@ pub(crate) fn push_hex(out: &mut Vec<u8>, bytes: &[u8]) {
 
 /// Appends a decimal number.
 pub(crate) fn push_number(out: &mut Vec<u8>, value: u64) {
-    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
+    out.extend_from_slice(value.format_into(&mut NumBuffer::new()).as_bytes());
 }
 
 /// Appends text. Escapes the characters that JSON requires and those that control terminals or editors. Stops before

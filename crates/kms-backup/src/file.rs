@@ -41,12 +41,12 @@ pub fn read_header(path: &Path, kind: Kind) -> Result<BackupHeader, ReadError> {
 fn start(input: &mut impl Read) -> Result<(BackupHeader, Vec<u8>), ReadError> {
     let no_backup = || damaged("this is not a backup, or it is from a newer version");
     let mut start = vec![0; BackupOpener::MAGIC_BYTES];
-    read(input, &mut start)?.then_some(()).ok_or_else(no_backup)?;
+    read(input, &mut start)?.ok_or_else(no_backup)?;
     let magic = start.first_chunk().ok_or_else(no_backup)?;
     let length = BackupOpener::start_length(magic).map_err(|_malformed| no_backup())?;
     start.resize(length, 0);
     let rest = start.get_mut(BackupOpener::MAGIC_BYTES..).unwrap_or_default();
-    read(input, rest)?.then_some(()).ok_or_else(|| damaged("the file ends in its header: it was cut off"))?;
+    read(input, rest)?.ok_or_else(|| damaged("the file ends in its header: it was cut off"))?;
     let header = decode_header(BackupOpener::header(&start).map_err(|_malformed| no_backup())?);
     Ok((header.map_err(|error| damaged(format!("the header is damaged: {error}")))?, start))
 }

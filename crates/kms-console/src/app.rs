@@ -8,7 +8,6 @@ use crate::{Host, Options};
 use kms_client::Client;
 use kms_client::watch::{Memory, Watch};
 use parking_lot::Mutex;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -80,7 +79,7 @@ impl App {
     }
 
     /// Keeps the connection up to date for as long as the console runs.
-    pub(crate) async fn tidy(&self) -> Infallible {
+    pub(crate) async fn tidy(&self) -> ! {
         tokio::select! {
             never = self.drop_unused() => never,
             never = self.follow_members() => never,
@@ -88,7 +87,7 @@ impl App {
     }
 
     /// Replaces the connection when the Regions report other members than it has.
-    async fn follow_members(&self) -> Infallible {
+    async fn follow_members(&self) -> ! {
         loop {
             tokio::time::sleep(TIDY_INTERVAL).await;
             let open = self.connection.lock().as_ref().map(|(connection, _)| Arc::clone(connection));
@@ -104,7 +103,7 @@ impl App {
     }
 
     /// Closes a connection that is idle or whose cluster file has other Regions now, and drops what no page uses.
-    async fn drop_unused(&self) -> Infallible {
+    async fn drop_unused(&self) -> ! {
         loop {
             tokio::time::sleep(TIDY_INTERVAL).await;
             self.connection.lock().take_if(|(connection, used)| {

@@ -60,7 +60,7 @@ impl Console {
         let router = routes::router(Arc::clone(&self.app), self.session);
         tokio::select! {
             served = axum::serve(self.listener, router).into_future() => served,
-            never = self.app.tidy() => match never {},
+            never = self.app.tidy() => never,
         }
     }
 }

@@ -209,7 +209,7 @@ pub fn read(base: u16) -> anyhow::Result<Option<RuntimeFile>> {
 #[must_use]
 pub fn running() -> Vec<u16> {
     let entries = std::fs::read_dir(runtime_directory()).into_iter().flatten().flatten();
-    let base_of = |name: &str| name.strip_prefix("dev-")?.strip_suffix(".json")?.parse().ok();
+    let base_of = |name: &str| name.strip_circumfix("dev-", ".json")?.parse().ok();
     let bases = entries.filter_map(|entry| base_of(entry.file_name().to_str()?));
     bases.filter(|base| matches!(read(*base), Ok(Some(_)))).collect()
 }

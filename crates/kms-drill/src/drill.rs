@@ -122,7 +122,7 @@ impl Drill {
         let stage = self.set_up().await?;
         let conducted = tokio::select! {
             conducted = Box::pin(self.take_steps(&stage)) => conducted?,
-            never = live::draw(&stage) => match never {},
+            never = live::draw(&stage) => never,
         };
 
         let name = match &self.plan {
@@ -171,7 +171,7 @@ impl Drill {
         let (key, id) = (&stage.key, stage.key.id());
         let check_holder = |region: &RegionName| {
             let refused = || refusal(format!("{region} holds no replica of {id}"));
-            key.holders.contains(region).then_some(()).ok_or_else(refused)
+            key.holders.contains(region).ok_or_else(refused)
         };
 
         let RegionLoss { fault, to, scope, .. } = match &self.plan {

@@ -5,7 +5,6 @@ use crate::page::STYLE;
 use crate::stage::Stage;
 use crate::timeline::{Chart, Timeline};
 use crate::verdict::millis;
-use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ impl Drop for Removed<'_> {
 }
 
 /// Keeps the chart up to date until the future is dropped. A failure to write it does not end the drill.
-pub(crate) async fn draw(stage: &Stage<'_>) -> Infallible {
+pub(crate) async fn draw(stage: &Stage<'_>) -> ! {
     let Some(path) = &stage.settings.live_chart else { std::future::pending::<!>().await };
     let (_removed, next) = (Removed(path), path.with_extension("next"));
     loop {

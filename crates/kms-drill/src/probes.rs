@@ -6,7 +6,6 @@ use crate::{Probe, refusal};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use serde::Serialize;
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -58,7 +57,7 @@ impl Probes {
     }
 
     /// Asks each probe again and again, until the future is dropped.
-    pub(crate) async fn watch(&self, journal: &Journal) -> Infallible {
+    pub(crate) async fn watch(&self, journal: &Journal) -> ! {
         join_all(self.all.iter().map(|(probe, answers)| self.keep_asking(probe.as_ref(), answers, journal))).await;
         std::future::pending().await
     }
@@ -71,7 +70,7 @@ impl Probes {
             let too_long = async {
                 tokio::time::sleep(time_left).await;
                 self.has_failed.cancel();
-                std::future::pending::<Infallible>().await
+                std::future::pending::<!>().await
             };
             let answer = async {
                 tokio::time::sleep(PAUSE).await;
@@ -79,7 +78,7 @@ impl Probes {
             };
             let answer = tokio::select! {
                 answer = answer => answer,
-                never = too_long => match never {},
+                never = too_long => never,
             };
 
             let (mut answers, now) = (answers.lock(), journal.now());

@@ -49,7 +49,7 @@ impl RegionLoss {
     pub(crate) async fn conduct(&self, stage: &Stage<'_>) -> anyhow::Result<Conducted> {
         tokio::select! {
             conducted = Box::pin(self.course(stage)) => conducted,
-            never = self.probes.watch(&stage.journal) => match never {},
+            never = self.probes.watch(&stage.journal) => never,
         }
     }
 

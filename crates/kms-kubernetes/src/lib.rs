@@ -22,7 +22,6 @@ use plugin::Plugin;
 use region::Region;
 use socket::SocketFile;
 use state_file::StateFile;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -111,13 +110,13 @@ pub async fn run(config: Config, reloads: mpsc::Receiver<()>, shutdown: Cancella
     tokio::select! {
         served = Box::pin(serving) => served.map_err(|error| PluginError::Listener(with_causes(&error))),
         outcome = drained => outcome,
-        never = plugin.watch() => match never {},
-        never = operations::serve(operations, &plugin, &certificate) => match never {},
-        never = reload(&certificate, &plugin, reloads) => match never {},
+        never = plugin.watch() => never,
+        never = operations::serve(operations, &plugin, &certificate) => never,
+        never = reload(&certificate, &plugin, reloads) => never,
     }
 }
 
-async fn reload(certificate: &Certificate, plugin: &Plugin, mut reloads: mpsc::Receiver<()>) -> Infallible {
+async fn reload(certificate: &Certificate, plugin: &Plugin, mut reloads: mpsc::Receiver<()>) -> ! {
     loop {
         let is_due = tokio::select! {
             Some(()) = reloads.recv() => true,

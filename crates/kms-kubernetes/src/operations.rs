@@ -8,7 +8,6 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http::{HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -28,7 +27,7 @@ pub(crate) async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpList
     listener.map(Some).map_err(|error| PluginError::Listener(format!("cannot listen on {address}: {error}")))
 }
 
-pub(crate) async fn serve(listener: Option<TcpListener>, plugin: &Plugin, certificate: &Certificate) -> Infallible {
+pub(crate) async fn serve(listener: Option<TcpListener>, plugin: &Plugin, certificate: &Certificate) -> ! {
     let Some(listener) = listener else { std::future::pending::<!>().await };
     let mut server = kms_http::http_server(CONNECTION_TIMEOUT);
     server.http1().keep_alive(false);

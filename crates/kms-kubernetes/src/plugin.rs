@@ -11,7 +11,6 @@ use futures::FutureExt as _;
 use kms_proto::kubernetes::v2 as pb;
 use kms_proto::kubernetes::v2::key_management_service_server::KeyManagementService;
 use parking_lot::Mutex;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -91,7 +90,7 @@ impl Plugin {
     }
 
     /// Probes the Regions periodically.
-    pub(crate) async fn watch(&self) -> Infallible {
+    pub(crate) async fn watch(&self) -> ! {
         loop {
             // Each failed Region is logged.
             let is_usable = async { self.probe(self.admit()?).await }.await.is_ok();

@@ -287,7 +287,7 @@ fn variable(text: &str, syntax: Syntax) -> Option<(Read, &str)> {
         _ => {}
     }
     let (key, default) = match inside.split_once(',') {
-        Some((key, default)) => (key, Some(default.trim().strip_prefix('\'')?.strip_suffix('\'')?.into())),
+        Some((key, default)) => (key, Some(default.trim().strip_circumfix('\'', '\'')?.into())),
         None => (inside, None),
     };
     let key = ConditionKey::parse(key.trim()).filter(|key| !key.is_multi_valued())?;

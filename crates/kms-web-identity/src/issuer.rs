@@ -98,7 +98,7 @@ fn is_issuer_url(url: &str) -> bool {
     let is_port = |port: &str| port.parse::<u16>().is_ok() && !port.starts_with('+');
     let host = authority.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(authority, |(host, _)| host);
     let is_plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/'));
-    let is_host = match host.strip_prefix('[').and_then(|address| address.strip_suffix(']')) {
+    let is_host = match host.strip_circumfix('[', ']') {
         Some(address) => address.parse::<Ipv6Addr>().is_ok(),
         None => !host.is_empty() && is_plain(host),
     };

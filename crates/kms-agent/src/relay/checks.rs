@@ -12,7 +12,6 @@ use crate::uses::{Check, Finding, Sample, Seen};
 use crate::work::Work;
 use futures::FutureExt as _;
 use kms_failover::{Cause, Use, caller_name};
-use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -57,7 +56,7 @@ impl Relay {
     }
 
     /// Sends the checks of one Region, one at a time.
-    pub(crate) async fn check_uses(&self, region: usize) -> Infallible {
+    pub(crate) async fn check_uses(&self, region: usize) -> ! {
         loop {
             let began = Instant::now();
             let due = self.uses.lock().due(region, began);
@@ -116,7 +115,7 @@ impl Relay {
     }
 
     /// Logs what changes without a check, such as the health of a Region. Begins the rounds of idle uses, and forgets old ones.
-    pub(crate) async fn review_uses(&self) -> Infallible {
+    pub(crate) async fn review_uses(&self) -> ! {
         loop {
             sleep(REVIEW_PAUSE).await;
             self.uses.lock().check_idle(Instant::now());

@@ -273,7 +273,7 @@ impl Violations {
                 continue;
             }
             // Ignoring a misspelt parameter would give the session all permissions of the role.
-            let number = name.strip_prefix("PolicyArns.member.").and_then(|rest| rest.strip_suffix(".arn"));
+            let number = name.strip_circumfix("PolicyArns.member.", ".arn");
             let number = number.and_then(|number| number.parse::<u16>().ok());
             let number = number.ok_or_else(|| invalid(format!("The parameter {name} is not supported.")))?;
             if listed.insert(number, arn).is_some() {

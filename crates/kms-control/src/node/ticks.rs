@@ -6,7 +6,6 @@
 use super::Inner;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver as _;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -16,8 +15,8 @@ pub(super) async fn pause_when_unneeded(inner: Arc<Inner>) {
     loop {
         let leads = metrics.borrow_watched().state == ServerState::Leader;
         tokio::select! {
-            never = lead(&inner), if leads => match never {},
-            never = follow(&inner), if !leads => match never {},
+            never = lead(&inner), if leads => never,
+            never = follow(&inner), if !leads => never,
             changed = metrics.changed() => if changed.is_err() {
                 return;
             },
@@ -26,14 +25,14 @@ pub(super) async fn pause_when_unneeded(inner: Arc<Inner>) {
 }
 
 /// Lets the probes of an idle follower share the wake-up of a heartbeat.
-async fn follow(inner: &Inner) -> Infallible {
+async fn follow(inner: &Inner) -> ! {
     loop {
         inner.leader_accepted.notified().await;
         inner.probes.heartbeat.notify_waiters();
     }
 }
 
-async fn lead(inner: &Inner) -> Infallible {
+async fn lead(inner: &Inner) -> ! {
     let heartbeat = Duration::from_millis(inner.config.heartbeat_ms);
     loop {
         let mut due = Instant::now();

@@ -19,7 +19,7 @@ pub(crate) fn find(directory: &Path, user: &str) -> anyhow::Result<Option<(Strin
 pub(crate) fn all(directory: &Path) -> anyhow::Result<Vec<[String; 3]>> {
     let profile = |lines: &[&str]| {
         let [heading, id, secret] = lines else { return None };
-        let name = heading.strip_prefix('[')?.strip_suffix(']')?;
+        let name = heading.strip_circumfix('[', ']')?;
         Some([name, id.split_once(" = ")?.1, secret.split_once(" = ")?.1].map(str::to_owned))
     };
     Ok(read(directory)?.lines().collect::<Vec<_>>().windows(3).filter_map(profile).collect())

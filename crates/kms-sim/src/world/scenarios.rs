@@ -311,6 +311,6 @@ impl World {
 
     fn restore_backup(&mut self, number: usize) -> Result<(), String> {
         let is_complete = self.restore_to_end(Arc::clone(&self.backups[number]))?;
-        is_complete.then_some(()).ok_or_else(|| format!("way back: backup {number} is refused"))
+        is_complete.ok_or_else(|| format!("way back: backup {number} is refused"))
     }
 }

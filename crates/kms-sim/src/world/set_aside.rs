@@ -53,7 +53,7 @@ impl World {
                 last.iter().all(|version| self.covers(consent, version))
                     || self.excuse(Excuse::UnlistedKeys, consent.loss.has_unlisted)
             });
-            return is_covered.then_some(()).ok_or_else(|| "the removal has no consent for it".to_owned());
+            return is_covered.ok_or_else(|| "the removal has no consent for it".to_owned());
         }
         let mut tried = self.unattended();
         tried.connect_all();

@@ -47,7 +47,7 @@ pub(super) fn region_name(value: &str) -> Result<RegionName, String> {
 /// # Errors
 /// A sentence that says what is wrong.
 pub(super) fn host_name(host: &str) -> Result<String, String> {
-    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    let bare = host.strip_circumfix('[', ']').unwrap_or(host);
     if bare.parse::<Ipv6Addr>().is_ok() {
         return Ok(bare.to_owned());
     }

@@ -18,6 +18,6 @@ pub(super) fn observe(series: &mut Exposition) {
 
 fn resident_bytes() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.strip_suffix("kB"))?;
+    let kib = status.lines().find_map(|line| line.strip_circumfix("VmRSS:", "kB"))?;
     kib.trim().parse::<u64>().ok()?.checked_mul(1024)
 }

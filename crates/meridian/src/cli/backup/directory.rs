@@ -65,7 +65,7 @@ fn list(directory: &Path, region: &RegionName) -> io::Result<Vec<PathBuf>> {
 }
 
 fn is_backup_of(region: &RegionName, name: &str) -> bool {
-    let time = name.strip_prefix(region.as_str()).and_then(|rest| rest.strip_prefix('-')?.strip_suffix(SUFFIX));
+    let time = name.strip_prefix(region.as_str()).and_then(|rest| rest.strip_circumfix('-', SUFFIX));
     let is_time = |time: &str| time.starts_with(|c: char| c.is_ascii_digit()) && time.ends_with('Z');
     time.is_some_and(|time| time.len() == TIME_CHARS && is_time(time))
 }
