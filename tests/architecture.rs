@@ -135,10 +135,7 @@ const OURS: [(&str, &[&str]); 33] = [
     ("kms-kubernetes", &["kms-failover", "kms-files", "kms-http", "kms-proto", "kms-tls", "kms-types"]),
     ("kms-sim", &["kms-core", "kms-proto", "kms-types"]),
     ("kms-enclave-sim", &[]),
-    (
-        "meridian-tests",
-        &["kms-audit", "kms-core", "kms-crypto", "kms-enclave-sim", "kms-proto", "kms-store", "kms-types"],
-    ),
+    ("meridian-tests", &["kms-core", "kms-crypto", "kms-proto", "kms-store", "kms-types"]),
 ];
 
 /// Crates of the workspace that only the tests of a crate import.
@@ -148,7 +145,19 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
     ("kms-crypto", &["kms-enclave-sim"]),
     ("kms-service", &["kms-enclave-sim"]),
     ("kms-web-identity", &["kms-enclave-sim"]),
-    ("meridian-tests", &["kms-aws", "kms-aws-client", "kms-client", "kms-http", "kms-policy", "kms-service"]),
+    (
+        "meridian-tests",
+        &[
+            "kms-audit",
+            "kms-aws",
+            "kms-aws-client",
+            "kms-client",
+            "kms-enclave-sim",
+            "kms-http",
+            "kms-policy",
+            "kms-service",
+        ],
+    ),
 ];
 
 /// Libraries that only these crates may import, including their tests.
