@@ -1,6 +1,6 @@
 //! What keeps this Region from committing, as far as its probes and the others' reports show.
 
-use super::status::{ControlRole, PeerProbe};
+use super::status::{ControlRole, ControlStatus, PeerProbe};
 use super::{ControlNode, Inner};
 use kms_types::RegionName;
 
@@ -46,12 +46,12 @@ impl Inner {
         let leads = |peer: &&PeerProbe| self.calls(peer) && self.reports.of(peer.node_id).leads_majority();
         let is_followed = |peer: &&PeerProbe| status.leader.as_ref() == Some(&peer.region);
         match status.peers.iter().find(leads).or_else(|| status.peers.iter().find(is_followed)) {
-            Some(leader) => self.obstacle_of_follower(leader, &status.peers),
+            Some(leader) => self.obstacle_of_follower(leader, &status),
             None => Some(CommitObstacle::of(None, self.broken_links(&status.peers))),
         }
     }
 
-    fn obstacle_of_follower(&self, leader: &PeerProbe, peers: &[PeerProbe]) -> Option<CommitObstacle> {
+    fn obstacle_of_follower(&self, leader: &PeerProbe, status: &ControlStatus) -> Option<CommitObstacle> {
         let obstacle = |broken_links| Some(CommitObstacle::of(Some(&leader.region), broken_links));
         let broken_links = self.broken_links(std::slice::from_ref(leader));
         if !broken_links.is_empty() {
@@ -63,12 +63,15 @@ impl Inner {
         }
 
         let report = self.reports.of(leader.node_id);
+        // The report may be from before the election. An entry that was committed after it shows the majority too.
+        let has_majority = report.leads_majority() || leader.applied < Some(status.applied);
         // An earlier version does not report whether it can commit.
-        if report.connectivity.is_none() || report.leads_majority() && !report.is_stalled() {
+        if report.connectivity.is_none() || has_majority && !report.is_stalled() {
             return None;
         }
         let is_missed = |peer: &&PeerProbe| peer.node_id != leader.node_id && report.misses(peer.node_id);
-        obstacle(peers.iter().filter(is_missed).map(|peer| (leader.region.clone(), peer.region.clone())).collect())
+        let missed = status.peers.iter().filter(is_missed);
+        obstacle(missed.map(|peer| (leader.region.clone(), peer.region.clone())).collect())
     }
 
     /// Returns the links to and from these members that no relay replaces. Only a member that answers can report the link

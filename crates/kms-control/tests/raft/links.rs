@@ -235,6 +235,31 @@ async fn a_follower_that_answers_every_probe_and_gets_no_entry_reports_that() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_that_has_applied_an_entry_of_its_first_leader_reports_no_obstacle() {
+    for round_trip in [1, 10, 100].map(Duration::from_millis) {
+        let mut cluster = Cluster::of(3);
+        cluster.default_times = true;
+        cluster.slow_down(round_trip);
+        // The first nodes go without a leader for longer than an election may take.
+        for index in 0..3 {
+            sleep(IDLE).await;
+            cluster.start_node(index).await;
+        }
+
+        let began = Instant::now();
+        let mut checks = 0;
+        while began.elapsed() < IDLE {
+            for node in (0..3).map(|index| cluster.node(index)).filter(|node| node.status().applied > 0) {
+                assert_eq!(node.commit_obstacle(), None, "after {:?} at {round_trip:?}", began.elapsed());
+                checks += 1;
+            }
+            sleep(Duration::from_millis(5)).await;
+        }
+        assert!(checks > 0, "the cluster was not founded");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn flapping_links_cause_one_election_at_most() {
     let one_link = [vec![(0, 1)], vec![(1, 0)], vec![(0, 1), (1, 0)], vec![(1, 2), (2, 1)]];
     let of_leader = [vec![(1, 0), (2, 0)], vec![(0, 1), (0, 2)]];
