@@ -59,6 +59,7 @@ async fn an_old_directory_is_refused_unchanged_with_the_steps() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_migrating_cluster_serves_cryptography_and_accepts_no_change() {
     let mut saved = Saved::unpack("542bff2-killed");
+    saved.accept_missing_mirror();
     let folder = saved.cluster.directory().join(US).join("backups");
     let backups = files(&folder);
     migrate(&mut saved.cluster, &REGIONS).await;
@@ -100,6 +101,7 @@ async fn a_migrating_cluster_serves_cryptography_and_accepts_no_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_migrates_alone_while_the_others_run() {
     let mut saved = Saved::unpack("8122e6b-lagging");
+    saved.accept_missing_mirror();
     migrate(&mut saved.cluster, &[US, EU]).await;
     let cluster = &saved.cluster;
     eventually("the two Regions finish", || async {

@@ -65,6 +65,14 @@ impl Saved {
         Self { cluster, facts }
     }
 
+    /// Lets the cluster be healthy after the upgrade, although its logs are over a day old and have no mirror.
+    /// Version 0.6 refuses this setting.
+    pub fn accept_missing_mirror(&self) {
+        for region in REGIONS {
+            self.cluster.configure(region, "[audit]\nmirror_required = false\n");
+        }
+    }
+
     /// Returns whether the cluster was saved below the floor.
     #[must_use]
     pub fn needs_migration(&self) -> bool {

@@ -35,6 +35,7 @@ pub(crate) async fn of_all_saved_clusters() {
 
 async fn migrate(name: String, kills: bool) {
     let mut saved = Saved::unpack(&name);
+    saved.accept_missing_mirror();
     let mut folders = Vec::new();
     for region in REGIONS {
         saved.cluster.set_arguments(region, &["--migrate"]);
