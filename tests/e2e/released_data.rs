@@ -3,7 +3,7 @@
 use crate::earlier_data::{restore_without_position, vectors};
 use crate::lost_disk::lose_disk;
 use aws_sdk_kms::primitives::Blob;
-use aws_sdk_kms::types::KeyState;
+use aws_sdk_kms::types::{IncludeKeyMaterial, KeyState, RotationType};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kms_core::control::FormatLevel;
@@ -60,6 +60,10 @@ impl Released {
                 RawRequest::signed(&address, &signer, "DescribeKey", json!({ "KeyId": key["Arn"] }).to_string());
             let found = request.send(&address).await.json();
             for (member, value) in key.as_object().unwrap() {
+                if member == "CurrentKeyMaterialId" && found["KeyMetadata"][member] != *value {
+                    self.check_automatic_rotation(region, text(&key["Arn"]), text(value)).await;
+                    continue;
+                }
                 assert_eq!(&found["KeyMetadata"][member], value, "{member} in {found}");
             }
         }
@@ -68,6 +72,18 @@ impl Released {
             let found = self.cluster.direct(US).describe_key().key_id(alias).send().await.unwrap();
             assert_eq!(found.key_metadata.unwrap().key_id, text(key_id));
         }
+    }
+
+    /// Checks that only automatic rotations have followed the saved material. They become due as the saved data gets older.
+    async fn check_automatic_rotation(&self, region: &str, arn: &str, saved: &str) {
+        let list = self.cluster.direct(region).list_key_rotations().key_id(arn);
+        let listed = list.include_key_material(IncludeKeyMaterial::AllKeyMaterial).send().await.unwrap();
+        let rotations = listed.rotations();
+
+        let position = rotations.iter().position(|rotation| rotation.key_material_id() == Some(saved));
+        let later = &rotations[position.expect("the key has its saved material") + 1..];
+        assert!(!later.is_empty(), "{rotations:?}");
+        assert!(later.iter().all(|rotation| rotation.rotation_type() == Some(&RotationType::Automatic)), "{later:?}");
     }
 
     async fn check_ciphertexts(&self) {
