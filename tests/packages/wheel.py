@@ -69,7 +69,7 @@ def faults_end_with_their_test_and_a_mistake_in_the_seed_is_shown() -> None:
 
     (HOME / "own/keys.toml").write_text("[[key]]\nalias = 'alias/a'\n")
     refused = attempt("pytest", "-o", "meridian_seed=keys.toml", cwd=HOME / "own", env=ENVIRONMENT)
-    holds(refused.returncode == 1 and "keys.toml: line 2" in refused.stdout, refused.stdout)
+    holds(refused.returncode == 4 and "keys.toml: line 2" in refused.stderr, refused.stderr)
 
 
 @claim
