@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 import urllib.error
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Self
 
@@ -35,6 +36,18 @@ ARGUMENTS = [
 # From the WebDriver standard.
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 TAB, ENTER = "\ue004", "\ue007"
+# Cancels the next click unless it reaches the given element. `unclicked` is set until one does.
+CANCEL_STRAY_CLICK = """
+window.unclicked = arguments[0];
+const check = (event) => {
+  if (event.composedPath().includes(window.unclicked)) window.unclicked = null;
+  if (window.unclicked) {
+    event.preventDefault();
+    event.stopPropagation();
+  }
+};
+document.addEventListener("click", check, { capture: true, once: true });
+"""
 
 
 class Replaced(AssertionError):
@@ -114,25 +127,35 @@ class Browser:
             error.add_note(f"{self.location()} shows: {self.texts('body')[0][:3000]}")
             raise
 
-    def _act(self, selector: str, action: str, body: dict[str, Any]) -> None:
+    def _act(self, selector: str, action: Callable[[str], bool]) -> None:
         """Finds an element and acts on it. These are two calls, between which a live page may draw that part again."""
 
         def has_acted() -> bool:
             self.shows(selector)
             element = self._call("/element", {"using": "css selector", "value": selector})[ELEMENT]
             try:
-                self._call(f"/element/{element}/{action}", body)
+                return action(element)
             except Replaced:
                 return False
-            return True
 
-        eventually(f"{selector} stays in the page", has_acted)
+        eventually(f"{selector} stays in its place", has_acted)
 
     def click(self, selector: str) -> None:
-        self._act(selector, "click", {})
+        """The driver clicks on a point. It reports success also if a live page has just moved the element away."""
+
+        def has_clicked(element: str) -> bool:
+            self.script(CANCEL_STRAY_CLICK, {ELEMENT: element})
+            self._call(f"/element/{element}/click", {})
+            return self.script("return !window.unclicked")
+
+        self._act(selector, has_clicked)
 
     def type(self, selector: str, text: str) -> None:
-        self._act(selector, "value", {"text": text})
+        def has_typed(element: str) -> bool:
+            self._call(f"/element/{element}/value", {"text": text})
+            return True
+
+        self._act(selector, has_typed)
 
     def press(self, key: str) -> None:
         strokes = [{"type": "keyDown", "value": key}, {"type": "keyUp", "value": key}]
