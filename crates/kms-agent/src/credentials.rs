@@ -1,11 +1,10 @@
 //! The secrets with which the agent verifies requests: the program's access keys, and sessions issued through the agent.
 
-use kms_aws::SigningKeys;
+use kms_aws::SigningSecret;
 use kms_crypto::SecretAccessKey;
 use kms_types::Timestamp;
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// Sessions in memory. A further one replaces the one that expires first.
 const SESSIONS_MAX: usize = 4096;
@@ -15,9 +14,7 @@ const ACCESS_KEYS_MAX: usize = 1024;
 /// The secret of an access key, and its owner.
 #[derive(Clone, Debug)]
 pub(crate) struct Known {
-    pub(crate) secret: SecretAccessKey,
-    /// What was derived from the secret.
-    pub(crate) signing_keys: Arc<SigningKeys>,
+    pub(crate) secret: SigningSecret,
     /// A name that stays when the credentials are renewed: the role or the profile, or else the access key ID.
     pub(crate) caller: String,
     /// A digest of the policy and tags of a session that was issued through the agent.
@@ -28,7 +25,7 @@ pub(crate) struct Known {
 
 impl Known {
     pub(crate) fn new(secret: SecretAccessKey, caller: String) -> Self {
-        Self { secret, signing_keys: Arc::default(), caller, terms: None, principal: None }
+        Self { secret: SigningSecret::new(secret), caller, terms: None, principal: None }
     }
 }
 

@@ -8,8 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request};
-use kms_aws::{FAILOVER_CHECK, SignedRequest};
-use kms_crypto::SecretAccessKey;
+use kms_aws::{FAILOVER_CHECK, SignedRequest, SigningSecret};
 use kms_failover::Use;
 use kms_types::{KmsOperation, RegionName};
 use serde::de::IgnoredAny;
@@ -104,7 +103,7 @@ impl Rehearsal {
     }
 
     /// Returns the request with the present date.
-    pub(crate) fn begin(&self, secret: SecretAccessKey) -> Option<Work> {
+    pub(crate) fn begin(&self, secret: SigningSecret) -> Option<Work> {
         let request = Request::post("/").header(FAILOVER_CHECK, self.home_name.as_str());
         let (service, request) = match self.call.operation {
             Some(operation) => {

@@ -138,12 +138,10 @@ impl Relay {
                 let secret = match known {
                     _ if signed.is_presigned => Err(Cause::NotRepeatable("it is presigned".to_owned())),
                     None => Err(Cause::UnknownAccessKey { is_session: head.headers.contains_key(SESSION_TOKEN) }),
-                    Some(known) => {
-                        match signed.verify(head, &body, &known.secret, &known.signing_keys, &home_name, crate::now()) {
-                            Ok(()) => Ok(Some(known.secret)),
-                            Err(fault) => Err(Cause::NotRepeatable(format!("its signature is not valid ({fault})"))),
-                        }
-                    }
+                    Some(known) => match signed.verify(head, &body, &known.secret, &home_name, crate::now()) {
+                        Ok(()) => Ok(Some(known.secret)),
+                        Err(fault) => Err(Cause::NotRepeatable(format!("its signature is not valid ({fault})"))),
+                    },
                 };
                 (caller, secret)
             }

@@ -6,8 +6,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Request};
-use kms_aws::{CANNOT_SIGN, FAILOVER_FROM, KEY_REGIONS, SignedRequest};
-use kms_crypto::SecretAccessKey;
+use kms_aws::{CANNOT_SIGN, FAILOVER_FROM, KEY_REGIONS, SignedRequest, SigningSecret};
 use kms_failover::{Cause, Use};
 use kms_types::{KeyRef, RegionName};
 use std::sync::atomic::AtomicBool;
@@ -23,7 +22,7 @@ pub(crate) struct Work {
     pub(crate) usage: Use,
     pub(crate) signed: Option<SignedRequest>,
     /// The secret that has signed the request, or why the agent cannot sign it again. `None` without a signature.
-    pub(crate) secret: Result<Option<SecretAccessKey>, Cause>,
+    pub(crate) secret: Result<Option<SigningSecret>, Cause>,
     /// The position of the Region that it is signed for.
     pub(crate) home: usize,
     pub(crate) home_name: RegionName,

@@ -39,8 +39,8 @@ pub use iam::IamOperation;
 pub use issuer_keys::IssuerKeys;
 pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};
-pub use sigv4::relay::SignedRequest;
-pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault, SigningKeys, Verifier as SignatureVerifier};
+pub use sigv4::relay::{SignedRequest, SigningSecret};
+pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault, Verifier as SignatureVerifier};
 pub use sts::StsOperation;
 pub use xks::{
     XKS_BODY_BYTES_MAX, XKS_INVALID_CALL, XKS_PATH, Xks, XksCall, XksFault, XksOperation, XksOutcome, XksRequest,

@@ -14,7 +14,7 @@ mod time;
 pub(crate) mod tests;
 
 pub(crate) use query::encode as percent_encoded;
-pub use signing_key::SigningKeys;
+pub(crate) use signing_key::SigningKeys;
 pub(crate) use time::AmzDate;
 
 use crate::Principals;

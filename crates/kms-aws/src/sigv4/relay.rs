@@ -2,7 +2,7 @@
 
 use super::presented::{ALGORITHM, Presented};
 use super::query::Query;
-use super::signing_key::{Scope, SigningKeys, TERMINATOR};
+use super::signing_key::{Scope, SigningKey, SigningKeys, TERMINATOR};
 use super::time::AmzDate;
 use super::{CLOCK_SKEW_MAX, KMS, SignatureFault, Verifier};
 use super::{canonical, check_date, check_signed_headers, signature};
@@ -14,6 +14,28 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 use kms_service::SecretAccessKey;
 use kms_types::{RegionName, Timestamp};
+use std::sync::Arc;
+
+/// A secret access key with the signing keys that were derived from it. Clones share them.
+#[derive(Clone, Debug)]
+pub struct SigningSecret {
+    secret: SecretAccessKey,
+    derived: Arc<SigningKeys>,
+}
+
+impl SigningSecret {
+    /// Wraps a secret.
+    #[must_use]
+    pub fn new(secret: SecretAccessKey) -> Self {
+        Self { secret, derived: Arc::default() }
+    }
+
+    /// Returns the text of the secret.
+    #[must_use]
+    pub fn expose(&self) -> &str {
+        self.secret.expose()
+    }
+}
 
 /// What the signature of a request claims. Only [`SignedRequest::verify`] checks it.
 #[derive(Clone, Debug)]
@@ -72,7 +94,6 @@ impl SignedRequest {
 
     /// Checks a request as a Region would: signed headers, date, scope and signature. The Region of the
     /// scope and the session token are left to the caller and the Region. `any` is the name of any Region.
-    /// `derived` caches the signing keys of this secret, and of no other.
     ///
     /// # Errors
     /// [`SignatureFault`].
@@ -80,8 +101,7 @@ impl SignedRequest {
         &self,
         parts: &Parts,
         body: &[u8],
-        secret: &SecretAccessKey,
-        derived: &SigningKeys,
+        secret: &SigningSecret,
         any: &RegionName,
         now: Timestamp,
     ) -> Result<(), SignatureFault> {
@@ -92,15 +112,14 @@ impl SignedRequest {
         check_date(&presented, verifier.window().skew, now)?;
         let [_, date, _, service, terminator] = presented.scope.parts();
         let has_scope = (date, service, terminator) == (presented.stamp.date(), self.signing_name(), TERMINATOR);
-        let expected =
-            self.calculate(parts, body, secret, derived).filter(|_| has_scope).ok_or(SignatureFault::Mismatch)?;
+        let expected = self.calculate(parts, body, secret).filter(|_| has_scope).ok_or(SignatureFault::Mismatch)?;
         verify_slices_are_equal(&expected, presented.signature.as_bytes()).map_err(|_other| SignatureFault::Mismatch)
     }
 
     /// Signs a request for a Region, with the same headers and [`FAILOVER_FROM`]. The date stays, so the request
     /// expires when the caller's own does. Returns `None` if the request cannot have such a signature.
     #[must_use]
-    pub fn sign_for(&self, region: &str, mut parts: Parts, body: &[u8], secret: &SecretAccessKey) -> Option<Parts> {
+    pub fn sign_for(&self, region: &str, mut parts: Parts, body: &[u8], secret: &SigningSecret) -> Option<Parts> {
         let note = FAILOVER_FROM;
         let mut names: Vec<&str> = self.signed_headers.split(';').collect();
         names.extend(parts.headers.contains_key(&note).then_some(note.as_str()));
@@ -109,7 +128,7 @@ impl SignedRequest {
         let scope = format!("{}/{}/{region}/{}/{TERMINATOR}", self.access_key, self.stamp.date(), self.signing_name());
         let start = format!("{ALGORITHM} Credential={scope}, SignedHeaders={}, Signature=", names.join(";"));
         parts.headers.insert(AUTHORIZATION, HeaderValue::from_str(&start).ok()?);
-        let signature = self.calculate(&parts, body, secret, &SigningKeys::default())?;
+        let signature = self.calculate(&parts, body, secret)?;
         parts.headers.insert(AUTHORIZATION, HeaderValue::from_bytes(&[start.as_bytes(), &signature].concat()).ok()?);
         Some(parts)
     }
@@ -124,13 +143,19 @@ impl SignedRequest {
         &self,
         parts: &Parts,
         body: &[u8],
-        secret: &SecretAccessKey,
-        derived: &SigningKeys,
+        SigningSecret { secret, derived }: &SigningSecret,
     ) -> Option<[u8; 64]> {
         let query = Query::parse(parts.uri.query().unwrap_or_default());
         let presented = Presented::find(parts, &query, Some(CLOCK_SKEW_MAX)).ok()?;
         let [_, _, region, ..] = presented.scope.parts();
-        let key = derived.get_or_derive(secret, Scope { date: &presented.stamp, region, service: self.signing_name() });
+        let scope = Scope { date: &presented.stamp, region, service: self.signing_name() };
+
+        // The cache has one key for each day. That of a failover must not replace the one that verifies the next request.
+        let key = if region == self.region {
+            derived.get_or_derive(secret, scope)
+        } else {
+            Arc::new(SigningKey::derive(secret, scope))
+        };
         signature(&key, &presented, &canonical::hash(parts, &query, &presented, body)?)
     }
 }
@@ -141,8 +166,8 @@ mod tests {
     use crate::sigv4::tests::{Draft, NOW, SECRET, principals};
     use std::assert_matches;
 
-    fn secret() -> SecretAccessKey {
-        SecretAccessKey::new(SECRET.into())
+    fn secret() -> SigningSecret {
+        SigningSecret::new(SecretAccessKey::new(SECRET.into()))
     }
 
     fn europe() -> RegionName {
@@ -151,14 +176,7 @@ mod tests {
 
     fn verify(request: http::Request<Vec<u8>>, now: u64) -> Result<(), SignatureFault> {
         let (parts, body) = request.into_parts();
-        SignedRequest::of(&parts).unwrap().verify(
-            &parts,
-            &body,
-            &secret(),
-            &SigningKeys::default(),
-            &europe(),
-            Timestamp::from_millis(now),
-        )
+        SignedRequest::of(&parts).unwrap().verify(&parts, &body, &secret(), &europe(), Timestamp::from_millis(now))
     }
 
     #[test]

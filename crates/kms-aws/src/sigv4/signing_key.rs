@@ -60,7 +60,7 @@ impl fmt::Debug for SigningKey {
 /// The signing keys of one principal: a slot for each of eight days, because a presigned request is valid for at most
 /// seven. Read without a lock.
 #[derive(Debug, Default)]
-pub struct SigningKeys([ArcSwapOption<SigningKey>; 8]);
+pub(crate) struct SigningKeys([ArcSwapOption<SigningKey>; 8]);
 
 impl SigningKeys {
     pub(super) fn get_or_derive(&self, secret: &SecretAccessKey, scope: Scope<'_>) -> Arc<SigningKey> {
