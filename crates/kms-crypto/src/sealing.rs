@@ -21,6 +21,7 @@ use hpke::kem::XWing;
 use hpke::{Deserializable, Kem, OpModeR, OpModeS, Serializable};
 use kms_types::{ClusterId, KeyId, KeyMaterialId, KeySpec, RegionName};
 use std::fmt;
+use std::sync::Arc;
 use zeroize::Zeroizing;
 
 type Kdf = hpke::kdf::HkdfSha256;
@@ -176,7 +177,8 @@ impl fmt::Debug for SealingKey {
 #[derive(Clone, PartialEq, Eq)]
 pub struct SealingPublicKey {
     bytes: Vec<u8>,
-    key: Box<PublicKey>,
+    /// Shared between clones, because the expanded key has several kilobytes.
+    key: Arc<PublicKey>,
 }
 
 impl SealingPublicKey {
@@ -191,7 +193,7 @@ impl SealingPublicKey {
     /// [`CryptoError::Malformed`] when the bytes are not a public key of a known version and KEM.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CryptoError> {
         let key = bytes.strip_prefix(&Self::HEADER).and_then(|key| PublicKey::from_bytes(key).ok());
-        Ok(Self { bytes: bytes.to_vec(), key: Box::new(key.ok_or(CryptoError::Malformed("sealing public key"))?) })
+        Ok(Self { bytes: bytes.to_vec(), key: Arc::new(key.ok_or(CryptoError::Malformed("sealing public key"))?) })
     }
 
     /// Returns the bytes in the encoding that [`Self::from_bytes`] reads.
@@ -231,7 +233,7 @@ impl SealingPublicKey {
         let mut bytes = Vec::with_capacity(Self::HEADER.len().saturating_add(PUBLIC_BYTES));
         bytes.extend_from_slice(&Self::HEADER);
         bytes.extend_from_slice(&key.to_bytes());
-        Self { bytes, key: Box::new(key.clone()) }
+        Self { bytes, key: Arc::new(key.clone()) }
     }
 }
 
