@@ -79,6 +79,11 @@ impl WriteBatch {
     pub fn len(&self) -> usize {
         self.changes.len()
     }
+
+    /// Splits the batch into one for each row. Rows that need not change together are cheaper to write in this form.
+    pub fn into_single_rows(self) -> impl Iterator<Item = Self> {
+        self.changes.into_iter().map(|change| Self { changes: BTreeMap::from([change]) })
+    }
 }
 
 impl std::fmt::Debug for WriteBatch {

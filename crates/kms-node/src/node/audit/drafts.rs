@@ -13,7 +13,7 @@ use kms_audit::{
     AuditError, AuditLog, Filter, Head, LogFiles, LogState, Priority, Receipt, Record, RecordHash, Search, Uuid,
 };
 use kms_service::{Clock, PortFuture};
-use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
+use kms_store::{Keyspace, Store, StoreError, WriteBatch, scan_prefix};
 use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -163,8 +163,7 @@ impl Drafts {
             drop(state);
 
             // The store reports its own failure.
-            let stored = if batch.is_empty() { Ok(()) } else { self.store.write_durably(Keyspace::Node, batch) };
-            let stored = stored.map_err(|_reported| AuditError::Device);
+            let stored = self.store_rows(batch).map_err(|_reported| AuditError::Device);
             for request in waiting {
                 // Fails when the request has been given up.
                 request.send(stored).unwrap_or_default();
@@ -175,6 +174,17 @@ impl Drafts {
             }
             self.record_late();
         }
+    }
+
+    /// Makes rows durable. No draft depends on another one, so a crash may keep any of them.
+    fn store_rows(&self, rows: WriteBatch) -> Result<(), StoreError> {
+        if rows.is_empty() {
+            return Ok(());
+        }
+        for row in rows.into_single_rows() {
+            self.store.write(Keyspace::Node, row)?;
+        }
+        self.store.barrier()
     }
 
     /// Passes drafts to the log whose requests have no record, if the log can be written.
