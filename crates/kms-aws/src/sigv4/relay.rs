@@ -197,6 +197,25 @@ mod tests {
     }
 
     #[test]
+    fn a_signature_for_another_region_leaves_the_callers_signing_key_cached() {
+        let (parts, body) = Draft::new("TrentService.Encrypt", b"{}").sign().into_parts();
+        let signed = SignedRequest::of(&parts).unwrap();
+        let secret = secret();
+        let cached = || {
+            let scope = Scope { date: &signed.stamp, region: &signed.region, service: KMS };
+            secret.derived.get_or_derive(&secret.secret, scope)
+        };
+
+        let before = cached();
+        signed.sign_for("ap-southeast-1", parts.clone(), &body, &secret).unwrap();
+        assert!(Arc::ptr_eq(&before, &cached()));
+
+        let again = signed.sign_for(&signed.region, parts, &body, &secret).unwrap();
+        let now = Timestamp::from_millis(NOW);
+        assert_eq!(signed.verify(&again, &body, &self::secret(), &europe(), now), Ok(()));
+    }
+
+    #[test]
     fn the_other_region_accepts_the_new_signature_which_covers_the_note_and_keeps_the_date() {
         let (mut parts, _) = Draft::new("TrentService.Encrypt", b"{}").sign().into_parts();
         let signed = SignedRequest::of(&parts).unwrap();
