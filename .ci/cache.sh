@@ -11,6 +11,7 @@ own_crates() {
     else
       cargo clean --quiet --workspace
       cargo clean --quiet --workspace --release
+      cargo clean --quiet --workspace --profile dist
     fi
     echo "$PWD" >"$WORK/checkout"
   fi

@@ -103,8 +103,8 @@ step_readiness() {
 step_etcd() {
   debian_tool etcd-server
   python_environment
-  step_release
-  python -m benchmarks.beside_etcd "$TARGET/release/meridian" "$WORK/etcd-server/usr/bin/etcd"
+  step_dist
+  python -m benchmarks.beside_etcd "$TARGET/dist/meridian" "$WORK/etcd-server/usr/bin/etcd"
 }
 
 # Measures Encrypt through every interface and with unusual inputs, and some commands. Takes 2 min.
@@ -112,8 +112,8 @@ step_etcd() {
 step_interfaces() {
   command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
   python_environment
-  step_release
-  python -m benchmarks.ways_in "$TARGET/release/meridian"
+  step_dist
+  python -m benchmarks.ways_in "$TARGET/dist/meridian"
 }
 
 # Measures a node beside Vault, for docs/performance.md.
@@ -122,6 +122,6 @@ step_vault() {
   command -v vault >/dev/null || { echo "vault is not on the PATH: see docs/performance.md"; return 1; }
   command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
   python_environment
-  step_release
-  python -m benchmarks.beside_vault "$TARGET/release/meridian"
+  step_dist
+  python -m benchmarks.beside_vault "$TARGET/dist/meridian"
 }

@@ -1,10 +1,13 @@
 # shellcheck shell=bash
 # Steps that build and test what is shipped.
 
-# Builds the release binary, which the benchmarks and most other steps on request use.
+# Builds the release binary, which most benchmarks and other steps on request use.
 step_release() { cargo build --release; }
 
-# Builds what deploy/ describes from the last commit, and uses it. Takes 15 min.
+# Builds the binary as it is published, which the steps vault, etcd and interfaces measure.
+step_dist() { cargo build --profile dist; }
+
+# Builds what deploy/ describes from the last commit, and uses it. Takes 20 min.
 # Run it after a change of deploy/, or of a `bash` block of the pages on installation, operations and
 # security. Needs root, Docker and micromamba.
 step_packages() {
