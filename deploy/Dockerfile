@@ -6,9 +6,11 @@ ARG DEBIAN_IMAGE=debian:bookworm-slim
 FROM ${RUST_IMAGE} AS build
 # Needed only if the sources have no directory .git.
 ARG MERIDIAN_COMMIT
+# `dist` takes longer, and gives the faster program of a release.
+ARG MERIDIAN_PROFILE=release
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked && mv target/release/meridian /meridian \
+RUN cargo build --profile "$MERIDIAN_PROFILE" --locked && mv "target/$MERIDIAN_PROFILE/meridian" /meridian \
     && deploy/libraries licenses >/THIRD-PARTY-LICENSES \
     && rm -rf target "${CARGO_HOME:-$HOME/.cargo}/registry"
 

@@ -11,7 +11,7 @@ x-build: &build
   context: ..
   dockerfile: deploy/Dockerfile
   # Each is taken from the environment if it is set there.
-  args: [RUST_IMAGE, DEBIAN_IMAGE, MERIDIAN_COMMIT]
+  args: [RUST_IMAGE, DEBIAN_IMAGE, MERIDIAN_COMMIT, MERIDIAN_PROFILE]
 
 x-tools: &tools
   <<: *hardened

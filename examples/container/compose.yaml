@@ -1,7 +1,7 @@
 # A development cluster as one service, and a program in another container that uses it.
 services:
   meridian:
-    build: {context: ../.., dockerfile: deploy/Dockerfile, args: [RUST_IMAGE, DEBIAN_IMAGE]}
+    build: {context: ../.., dockerfile: deploy/Dockerfile, args: [RUST_IMAGE, DEBIAN_IMAGE, MERIDIAN_PROFILE]}
     command: [dev, --listen, 0.0.0.0, --seed, /keys.toml]
     volumes: ["./keys.toml:/keys.toml:ro,z"]
 

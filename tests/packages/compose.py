@@ -20,7 +20,7 @@ from harness.regions import ACCOUNT, AP, EU, US
 from harness.tour import follow_tour
 
 from . import bases
-from .sources import BUILD_SECONDS, BUILDER, CLONE, base_images
+from .sources import BUILD_SECONDS, BUILDER, CLONE, build_arguments
 from .tools import COMMAND_SECONDS, PORT, PREFIX, ROOT, attempt, call, install_compose
 
 PROJECT = f"{PREFIX}-compose"
@@ -70,7 +70,7 @@ def prometheus(path: str) -> dict:
 @claim
 def the_cluster_starts_with_one_port_on_loopback() -> None:
     install_compose(Path(home.name))
-    environment.update(base_images())
+    environment.update(build_arguments())
     compose("up", "--build", "--detach", "--wait")
     equal(published(), [f"127.0.0.1:{PORT}"])
 

@@ -9,7 +9,7 @@ from harness import page
 from harness.checks import claim, run
 
 from . import bases
-from .sources import BUILD_SECONDS, BUILDER, CLONE, base_images
+from .sources import BUILD_SECONDS, BUILDER, CLONE, build_arguments
 from .tools import PREFIX, attempt, install_compose
 
 home = tempfile.TemporaryDirectory()
@@ -17,7 +17,7 @@ home = tempfile.TemporaryDirectory()
 
 @claim
 def a_program_in_another_container_uses_the_cluster_and_causes_faults() -> None:
-    environment = os.environ | BUILDER | base_images() | {"COMPOSE_BAKE": "false"}
+    environment = os.environ | BUILDER | build_arguments() | {"COMPOSE_BAKE": "false"}
     environment |= {
         "COMPOSE_PROJECT_NAME": f"{PREFIX}-example",
         "APP_IMAGE": bases.with_packages(f"{PREFIX}/curl", "curl"),

@@ -13,7 +13,7 @@ from pathlib import Path
 from harness.checks import claim, equal, holds, run
 
 from . import bases
-from .sources import BUILD_SECONDS, BUILDER, CLONE, PREBUILT, base_images
+from .sources import BUILD_SECONDS, BUILDER, CLONE, PREBUILT, build_arguments
 from .tools import HELM, MDBOOK, ROOT, attempt, call, from_conda
 
 LICENSES = "THIRD-PARTY-LICENSES"
@@ -42,9 +42,8 @@ def a_checkout_with_changes_is_refused() -> None:
 
 def one_command_builds_the_release() -> None:
     path = f"{os.environ['PATH']}:{from_conda(MDBOOK)}:{from_conda(HELM)}"
-    call(
-        CLONE / "deploy/release", OUT, env=os.environ | BUILDER | base_images() | {"PATH": path}, seconds=BUILD_SECONDS
-    )
+    environment = os.environ | BUILDER | build_arguments() | {"PATH": path}
+    call(CLONE / "deploy/release", OUT, env=environment, seconds=BUILD_SECONDS)
 
 
 if not GIVEN:

@@ -17,9 +17,10 @@ BUILD_SECONDS = 2 * 3600
 BUILDER = {"DOCKER_BUILDKIT": "0"}
 
 
-def base_images() -> dict[str, str]:
-    """Returns the build arguments of the Dockerfile."""
-    return {"RUST_IMAGE": bases.debian() if PREBUILT else bases.rust(), "DEBIAN_IMAGE": bases.debian()}
+def build_arguments() -> dict[str, str]:
+    """Returns the build arguments of the Dockerfile. The profile is that of deploy/release."""
+    rust = bases.debian() if PREBUILT else bases.rust()
+    return {"RUST_IMAGE": rust, "DEBIAN_IMAGE": bases.debian(), "MERIDIAN_PROFILE": "dist"}
 
 
 def clone() -> None:
@@ -43,7 +44,7 @@ def clone() -> None:
 def program() -> Path:
     """Builds the image, and returns a copy of its program."""
     clone()
-    arguments = [f"--build-arg={name}={image}" for name, image in base_images().items()]
+    arguments = [f"--build-arg={name}={value}" for name, value in build_arguments().items()]
     build = ["docker", "build", "--force-rm", "--file", "deploy/Dockerfile", "--tag", IMAGE, *arguments, "."]
     call(*build, cwd=CLONE, env=os.environ | BUILDER, seconds=BUILD_SECONDS)
     container = call("docker", "create", IMAGE)
