@@ -59,9 +59,11 @@ fn a_full_disk_refuses_requests_records_operators_and_recovers_automatically() {
 fn requests_are_refused_until_the_reserve_is_complete_again() {
     let node = node();
     let log = node.open();
+    // Measured now, because each later attempt of the writer takes the reserve for a moment.
+    let with_reserve = node.volume.used();
     fill(&node.volume);
     notice_full(&log);
-    node.volume.set_capacity(Some(node.volume.used() + RESERVE - 1));
+    node.volume.set_capacity(Some(with_reserve - 1));
     let ticks = node.volume.steps() + 50;
     wait_until("the writer has tried several times", || node.volume.steps() > ticks);
     assert_eq!(log.check(Priority::Request), Err(AuditError::Full));
