@@ -30,6 +30,9 @@ pub(crate) enum NotCompressed {
     /// The chain is unbroken, but another program has replaced or removed records. The file stays as it is too.
     #[error("the file does not have the records that were written into it")]
     Replaced,
+    /// The piece does not continue the chain of the previous one. The file stays as it is too.
+    #[error("records are missing before the first one of the file")]
+    AfterGap,
     /// The file system failed, or has too little space.
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -40,7 +43,7 @@ impl NotCompressed {
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Stopped => false,
-            Self::Findings(_) | Self::Replaced => true,
+            Self::Findings(_) | Self::Replaced | Self::AfterGap => true,
             Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
         }
     }
@@ -140,6 +143,9 @@ impl ClosedPiece<'_> {
         }
         if self.written.is_some_and(|written| !written.is_of(piece_length, report.last)) {
             return Err(NotCompressed::Replaced);
+        }
+        if self.files.hides_gap(self.piece)? {
+            return Err(NotCompressed::AfterGap);
         }
         Ok(())
     }

@@ -53,8 +53,9 @@ impl Mark {
 }
 
 impl LogFiles {
-    /// Returns the runs of the pieces in their order, and whether the end of a piece is damaged. Within a day, the pieces'
-    /// names and lengths show that none is missing, so this reads about two records for each day.
+    /// Returns the runs of the pieces in their order, and whether the end of a piece is damaged. A compressed piece that
+    /// begins where the previous one ends also continues its chain ([`Self::hides_gap`]). So this reads about two records for
+    /// each day and each plain piece.
     pub(crate) fn runs(&self, pieces: &[Piece]) -> io::Result<(Vec<Run>, bool)> {
         let mut stretches: Vec<(Vec<Piece>, u64)> = Vec::new();
         let mut has_damage = false;
@@ -64,7 +65,8 @@ impl LogFiles {
             let Some(end) = readable(end)? else { continue };
 
             let continued = stretches.last_mut().filter(|(earlier, earlier_end)| {
-                *earlier_end == piece.start && earlier.last().is_some_and(|last| last.day == piece.day)
+                let is_same_day = earlier.last().is_some_and(|last| last.day == piece.day);
+                is_same_day && *earlier_end == piece.start && !self.is_plain(piece)
             });
             match continued {
                 Some((earlier, earlier_end)) => {
@@ -97,6 +99,19 @@ impl LogFiles {
         }
         runs.retain(|run| run.before.sequence < run.last.sequence);
         Ok((runs, has_damage))
+    }
+
+    /// Returns whether records are missing before a piece, although it begins where the previous one ends. Such a piece
+    /// must stay plain, because [`Self::runs`] would not notice the gap otherwise.
+    pub(crate) fn hides_gap(&self, piece: Piece) -> io::Result<bool> {
+        if piece.start == 0 {
+            return Ok(false);
+        }
+        let Some(earlier) = self.mark_before(piece.begin())? else { return Ok(false) };
+        let Some(first) = self.first_in(&[piece], 0)? else { return Ok(false) };
+
+        let is_adjacent = Cursor { offset: earlier.end, ..earlier.at } == piece.begin();
+        Ok(is_adjacent && earlier.head != first.before)
     }
 
     /// Returns whether the line at an offset is the one that a writer is adding to the last piece, or has just added.

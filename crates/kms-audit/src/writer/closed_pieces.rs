@@ -244,7 +244,7 @@ impl Worker {
             NotCompressed::Stopped => return,
             // It was archived or has expired since the files were listed.
             NotCompressed::Io(error) if error.kind() == io::ErrorKind::NotFound => return,
-            NotCompressed::Io(_) | NotCompressed::Findings(_) | NotCompressed::Replaced => {}
+            NotCompressed::Io(_) | NotCompressed::Findings(_) | NotCompressed::Replaced | NotCompressed::AfterGap => {}
         }
 
         if error.is_damage() {

@@ -4,7 +4,8 @@ use crate::fixture::{DAY_ONE, Node, append, decrypt, log, number, wait_until};
 use crate::layout::catalogue;
 use crate::pieces::wait_until_closed;
 use kms_audit::{
-    AuditLog, DiskVolume, Entry, Filter, Follower, LogFiles, PageBounds, Search, Sequences, Volume as _, WriterPorts,
+    AuditLog, DiskVolume, Entry, Event, Filter, Follower, LogFiles, PageBounds, Search, Sequences, Volume as _,
+    WriterPorts,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -97,6 +98,41 @@ fn a_search_that_skips_blocks_names_the_records_that_a_truncation_has_removed() 
         let gaps: Vec<_> = history.read(&by_nobody, None).filter_map(gap_in).collect();
         assert_eq!(gaps, [Sequences { first: last.sequence - 1 + kept_records as u64, last: last.sequence }]);
     }
+}
+
+#[test]
+fn a_search_that_skips_blocks_names_the_records_that_a_stopped_log_has_lost_at_the_start_of_a_piece() {
+    let mut node = crate::pieces::node();
+    node.options.journal_bytes = 0;
+    let writer = node.open();
+    while node.files().pieces().len() < 3 {
+        append(&writer, decrypt(0, DAY_ONE));
+    }
+    wait_until_closed(&node);
+    drop(writer);
+
+    let piece = *node.files().pieces().last().unwrap();
+    let name = node.files().name(piece);
+    let text = String::from_utf8(node.volume.read(&name).unwrap()).unwrap();
+    let lost: Vec<u64> = text.lines().map(|line| Event::parse(line).unwrap().head.sequence).collect();
+    node.volume.put(&name, b"");
+    node.options.danger_go_on_after_damage = true;
+    let writer = node.open();
+
+    let gaps = || {
+        let history = Arc::new(catalogue(Some(&node), &[]).history(&log(), None, None).unwrap());
+        let by_nobody = Filter { principal: Some("nobody".to_owned()), ..Filter::default() };
+        let gap_in = |entry| if let Ok(Entry::Gap(gap)) = entry { Some(gap.records) } else { None };
+        history.read(&by_nobody, None).filter_map(gap_in).collect::<Vec<_>>()
+    };
+    let expected = [Sequences { first: lost[0], last: lost[lost.len() - 1] }];
+    assert_eq!(gaps(), expected, "while the piece is open");
+
+    (100..110).for_each(|number| _ = append(&writer, decrypt(number, DAY_ONE)));
+    let count = |suffix: &str| node.volume.names().unwrap().iter().filter(|name| name.ends_with(suffix)).count();
+    wait_until("the other closed pieces are compressed", || count(".jsonl") == 2);
+    assert!(node.volume.read(&name).is_some(), "the piece after the gap stays plain");
+    assert_eq!(gaps(), expected, "after it has closed");
 }
 
 #[test]
