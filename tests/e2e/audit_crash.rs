@@ -1,10 +1,10 @@
 //! No change is in force without an audit record, also if the node is killed before it answers.
 
-use meridian_tests::{Cluster, Kms, US, eventually, keys};
+use meridian_tests::{Cluster, EU, Kms, US, eventually, keys};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -29,9 +29,24 @@ async fn change(kms: Kms, key_id: String, kind: usize, answers: Arc<AtomicUsize>
     }
 }
 
-async fn records(cluster: &Cluster, operation: &str) -> Vec<Value> {
+/// Creates keys with a replica in eu-west-1, and collects the IDs of those whose `ReplicateKey` has succeeded.
+async fn replicate(kms: Kms, replicated: Arc<Mutex<Vec<String>>>) {
+    loop {
+        let Ok(created) = kms.create_key().multi_region(true).send().await else {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            continue;
+        };
+
+        let key_id = created.key_metadata().unwrap().key_id();
+        if kms.replicate_key().key_id(key_id).replica_region(EU).send().await.is_ok() {
+            replicated.lock().unwrap().push(key_id.to_owned());
+        }
+    }
+}
+
+async fn records(cluster: &Cluster, region: &str, operation: &str) -> Vec<Value> {
     let arguments =
-        ["audit", "search", "--output", "json", "--limit", "100000", "--region", US, "--operation", operation];
+        ["audit", "search", "--output", "json", "--limit", "100000", "--region", region, "--operation", operation];
     cluster.cli_async(&arguments).await.done().json().as_array().unwrap().clone()
 }
 
@@ -61,7 +76,7 @@ async fn every_grant_and_key_has_one_record_with_its_caller_after_kills() {
 
     let grants = kms.list_grants().key_id(&key_id).into_paginator().items().send().try_collect().await.unwrap();
     let keys = kms.list_keys().into_paginator().items().send().try_collect().await.unwrap();
-    let all = [records(&cluster, "CreateGrant").await, records(&cluster, "CreateKey").await].concat();
+    let all = [records(&cluster, US, "CreateGrant").await, records(&cluster, US, "CreateKey").await].concat();
     let texts: Vec<String> = all.iter().map(Value::to_string).collect();
     let grant_ids = grants.iter().map(|grant| grant.grant_id().unwrap());
     for id in grant_ids.chain(keys.iter().map(|key| key.key_id().unwrap())).filter(|id| *id != key_id) {
@@ -76,4 +91,33 @@ async fn every_grant_and_key_has_one_record_with_its_caller_after_kills() {
         assert_eq!(record["userIdentity"], all[0]["userIdentity"]);
     }
     drop(cluster.cli_async(&["audit", "verify"]).await.done());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_confirmed_replica_has_one_record_in_its_region_after_kills_of_both_regions() {
+    let cluster = Cluster::start();
+    let replicated = Arc::new(Mutex::new(Vec::new()));
+    let mut callers = JoinSet::new();
+    for _ in 0..8 {
+        callers.spawn(replicate(cluster.direct(US), Arc::clone(&replicated)));
+    }
+
+    let count = || replicated.lock().unwrap().len();
+    for region in [US, EU, US, EU] {
+        let next = count() + 12;
+        eventually("keys are replicated", || async { (count() >= next).then_some(()) }).await;
+        cluster.chaos(&["kill", region]).await;
+        cluster.chaos(&["restart", region]).await;
+    }
+    callers.shutdown().await;
+
+    let key_ids = replicated.lock().unwrap().clone();
+    let counts = eventually("every confirmed replica has a record", || async {
+        let texts: Vec<String> = records(&cluster, EU, "CreateKey").await.iter().map(Value::to_string).collect();
+        let counts: Vec<usize> =
+            key_ids.iter().map(|key_id| texts.iter().filter(|text| text.contains(key_id)).count()).collect();
+        (!counts.contains(&0)).then_some(counts)
+    })
+    .await;
+    assert_eq!(counts, vec![1; key_ids.len()]);
 }

@@ -85,7 +85,7 @@ pub use reader::{
     LostEnd, Pages, Reading, RecordGap, Removed, Source, by_time,
 };
 pub use reconcile::{ClusterEvidence, ControlFacts, Discrepancy, Obligation, Reconciliation, RegionLog, reconcile};
-pub use record::{RECORD_BYTES_MAX, Record, Resource, Tls};
+pub use record::{PASSED_ON_OPERATIONS, RECORD_BYTES_MAX, Record, Resource, Tls};
 pub use recorded_call::{CallOutcome, ReadLine, RecordedCall, RecordedKey, RegionalCall, SessionStart};
 pub use search::{
     Cursor, Filter, Found, Hole, Page, PageBounds, Search, Sequences, TAIL_RECORDS_MAX, Tail, WantedOutcome, tail,

@@ -15,6 +15,8 @@ use std::fmt;
 
 /// Longest record, in bytes, including its chain members and end of line.
 pub const RECORD_BYTES_MAX: usize = 192 * 1024;
+/// The operations of the records that one Region may write for the log of another.
+pub const PASSED_ON_OPERATIONS: [&str; 2] = ["CreateKey", "UpdatePrimaryRegion"];
 /// Longest name in a record, in bytes as written.
 pub(crate) const NAME_BYTES_MAX: usize = 1024;
 /// Longest error message, in bytes as written. Validation messages repeat values of the caller.
@@ -114,7 +116,7 @@ impl Record {
 
         let line = [&record.body[..], br#","chain":{"sequence":0,"hash":""}}}"#].concat();
         let event = RawEvent::parse(&line)?;
-        let is_allowed = ["CreateKey", "UpdatePrimaryRegion"].contains(&&*event.name)
+        let is_allowed = PASSED_ON_OPERATIONS.contains(&&*event.name)
             && event.region == region.as_str()
             && event.details.is_none()
             && event.meridian.control_log_index.is_none()

@@ -148,8 +148,8 @@ async fn serve(
     let mut api = Tasks::on(callers.handle().clone(), &deaths);
     let mut grpc = Tasks::new(&deaths);
     let stop = tasks.stop_token();
-    let (outbox, store) = (Arc::clone(&handles.audit.outbox), Arc::clone(&parts.for_tasks.store));
-    tasks.spawn("records for other Regions", outbox.run(Arc::clone(&parts.api), store, stop.clone()));
+    let outbox = Arc::clone(&handles.audit.outbox);
+    tasks.spawn("records for other Regions", outbox.run(Arc::clone(&parts.api), stop.clone()));
     background::start(&mut tasks, config, &handles, parts.for_tasks)?;
     tasks.spawn("operations port", ops::serve(ops_listener, Arc::clone(&handles), stop.clone()));
     // A witness only votes: it has no API for keys.

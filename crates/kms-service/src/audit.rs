@@ -27,8 +27,11 @@ pub trait AuditSink: Send + Sync + fmt::Debug {
     /// crash.
     fn keep_draft(&self, draft: Record) -> PortFuture<'_, Result<(), AuditError>>;
 
-    /// Passes a record on to the log of another Region, without waiting. The default is for a Region without peers.
-    fn pass_on(&self, _region: &RegionName, _record: Record) {}
+    /// Keeps a record for the log of another Region on stable storage, and waits for that with a deadline. That Region gets
+    /// it later, also after a crash. The default is for a Region without peers.
+    fn pass_on(&self, _region: &RegionName, _record: Record) -> PortFuture<'_, Result<(), AuditError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 /// Converts the ID of a request for records.

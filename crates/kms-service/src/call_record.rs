@@ -202,17 +202,19 @@ impl CallRecord {
     /// # Errors
     /// [`AuditError`] when the call is not recorded. Then the caller must not get its answer.
     pub async fn finish(&mut self, outcome: Outcome<'_>) -> Result<(), AuditError> {
+        // This comes first, so that no success is recorded or answered without it. After an error the call counts as dropped.
+        if outcome == Outcome::Success
+            && let Some(call) = self.details.read(|collected| collected.call_elsewhere.clone())
+        {
+            self.log.sink.pass_on(&call.key.region, self.record_elsewhere(&call)).await?;
+        }
+
         self.is_finished = true;
         if let Some(verdict) = self.judge_refusal(outcome) {
             self.delay = verdict.delay;
             if !verdict.is_recorded {
                 return Ok(());
             }
-        }
-        if outcome == Outcome::Success
-            && let Some(call) = self.details.read(|collected| collected.call_elsewhere.clone())
-        {
-            self.log.sink.pass_on(&call.key.region, self.record_elsewhere(&call));
         }
         self.log.sink.record(self.to_record(outcome), self.priority).await
     }

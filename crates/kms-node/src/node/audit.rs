@@ -10,6 +10,7 @@ pub(super) mod history;
 mod mirror_lag;
 mod mirror_time;
 mod other_logs;
+mod received;
 pub(super) mod retention;
 pub(super) mod store_trouble;
 mod volumes;
@@ -32,6 +33,8 @@ use kms_service::{AuditSink, Clock, PortFuture};
 use kms_store::Store;
 use kms_types::{RegionName, Timestamp};
 use mirror_lag::MirrorLag;
+use other_logs::Outbox;
+use received::Received;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -70,9 +73,9 @@ pub(crate) struct RegionAudit {
     /// Why old pieces are not removed.
     pub(crate) retention: retention::Failures,
     /// Records for the logs of other Regions.
-    pub(crate) outbox: Arc<other_logs::Outbox>,
+    pub(crate) outbox: Arc<Outbox>,
     /// Records from other Regions.
-    pub(crate) received: other_logs::Received,
+    pub(crate) received: Received,
     log: Arc<AuditLog>,
     drafts: Arc<Drafts>,
     answers: UnboundedSender<Answer>,
@@ -141,6 +144,10 @@ impl RegionAudit {
 
         let log = Arc::new(log);
         let files = LogFiles::of(Arc::clone(&ports.volume), name.clone())?;
+        let received = Received::in_log(&files, log.status().head.sequence).unwrap_or_else(|error| {
+            tracing::warn!(%error, "the audit log cannot be searched, so another Region's record may be repeated");
+            Received::default()
+        });
         let drafts = Drafts::open(Arc::clone(store), Arc::clone(&log), files, Arc::clone(clock))?;
 
         let (answers, to_hand_over) = unbounded_channel();
@@ -148,8 +155,8 @@ impl RegionAudit {
         Ok(Self {
             mirror,
             volumes: Arc::new(Volumes::new(config)),
-            outbox: Arc::default(),
-            received: other_logs::Received::default(),
+            outbox: Arc::new(Outbox::new(Arc::clone(store))),
+            received,
             log,
             drafts,
             answers,
@@ -458,8 +465,9 @@ impl AuditSink for RegionAudit {
         Box::pin(stored.map(|stored| stored.unwrap_or(Err(AuditError::Deadline))))
     }
 
-    fn pass_on(&self, region: &RegionName, record: Record) {
-        self.outbox.add(region, &record);
+    fn pass_on(&self, region: &RegionName, record: Record) -> PortFuture<'_, Result<(), AuditError>> {
+        let stored = tokio::time::timeout(DEADLINE, self.outbox.add(region, &record));
+        Box::pin(stored.map(|stored| stored.unwrap_or(Err(AuditError::Deadline))))
     }
 }
 
