@@ -7,7 +7,7 @@ step_release() { cargo build --release; }
 # Builds the binary as it is published, which the steps vault, etcd and interfaces measure.
 step_dist() { cargo build --profile dist; }
 
-# Builds what deploy/ describes from the last commit, and uses it. Takes 20 min.
+# Builds what deploy/ describes from the last commit, and uses it. Takes 20 to 30 min.
 # Run it after a change of deploy/, or of a `bash` block of the pages on installation, operations and
 # security. Needs root, Docker and micromamba.
 step_packages() {
