@@ -32,10 +32,8 @@ async fn change(kms: Kms, key_id: String, kind: usize, answers: Arc<AtomicUsize>
 /// Creates keys with a replica in eu-west-1, and collects the IDs of those whose `ReplicateKey` has succeeded.
 async fn replicate(kms: Kms, replicated: Arc<Mutex<Vec<String>>>) {
     loop {
-        let Ok(created) = kms.create_key().multi_region(true).send().await else {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            continue;
-        };
+        let create = || async { kms.create_key().multi_region(true).send().await.ok() };
+        let created = eventually("a key is created", create).await;
 
         let key_id = created.key_metadata().unwrap().key_id();
         if kms.replicate_key().key_id(key_id).replica_region(EU).send().await.is_ok() {
