@@ -202,7 +202,8 @@ impl CallRecord {
     /// # Errors
     /// [`AuditError`] when the call is not recorded. Then the caller must not get its answer.
     pub async fn finish(&mut self, outcome: Outcome<'_>) -> Result<(), AuditError> {
-        // This comes first, so that no success is recorded or answered without it. After an error the call counts as dropped.
+        // The second Region's record is stored first, so that every successful call has one. If that fails, `drop` records
+        // the call as unanswered.
         if outcome == Outcome::Success
             && let Some(call) = self.details.read(|collected| collected.call_elsewhere.clone())
         {

@@ -111,7 +111,7 @@ impl Cleaner {
                 break;
             }
 
-            // No page has moved, so another whole turn would move none either.
+            // sled's queue is empty. The turn counts as done, because further writes would move no page.
             if written <= OWN_BYTES_MAX {
                 self.owed = self.owed.saturating_sub(PAGES_PER_TURN);
                 break;
