@@ -92,7 +92,7 @@ async fn every_grant_and_key_has_one_record_with_its_caller_after_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_confirmed_replica_has_one_record_in_its_region_after_kills_of_both_regions() {
+async fn every_replica_has_one_record_in_its_region_after_kills_of_both_regions() {
     let cluster = Cluster::start();
     let replicated = Arc::new(Mutex::new(Vec::new()));
     let mut callers = JoinSet::new();
@@ -109,13 +109,31 @@ async fn every_confirmed_replica_has_one_record_in_its_region_after_kills_of_bot
     }
     callers.shutdown().await;
 
-    let key_ids = replicated.lock().unwrap().clone();
-    let counts = eventually("every confirmed replica has a record", || async {
-        let texts: Vec<String> = records(&cluster, EU, "CreateKey").await.iter().map(Value::to_string).collect();
-        let counts: Vec<usize> =
-            key_ids.iter().map(|key_id| texts.iter().filter(|text| text.contains(key_id)).count()).collect();
-        (!counts.contains(&0)).then_some(counts)
+    // Once this replica exists, so does that of every interrupted call that takes effect.
+    let last = keys::create_primary(&cluster.direct(US)).await;
+    cluster.direct(US).replicate_key().key_id(&last).replica_region(EU).send().await.unwrap();
+    let replicas = eventually("the last replica exists", || async {
+        let keys = cluster.direct(EU).list_keys().into_paginator().items().send().try_collect().await.ok()?;
+        let key_ids: BTreeSet<String> = keys.iter().map(|key| key.key_id().unwrap().to_owned()).collect();
+        key_ids.contains(&last).then_some(key_ids)
     })
     .await;
-    assert_eq!(counts, vec![1; key_ids.len()]);
+
+    let of_replicas: Vec<Vec<Value>> = eventually("every replica has a record", || async {
+        let records = records(&cluster, EU, "CreateKey").await;
+        let of_key = |key_id: &String| {
+            let is_of_key = |record: &&Value| record["resources"][0]["ARN"].as_str().unwrap().ends_with(key_id);
+            Some(records.iter().filter(is_of_key).cloned().collect::<Vec<_>>()).filter(|found| !found.is_empty())
+        };
+        replicas.iter().map(of_key).collect()
+    })
+    .await;
+
+    let confirmed = replicated.lock().unwrap().clone();
+    assert!(confirmed.iter().all(|key_id| replicas.contains(key_id)));
+    for (key_id, records) in replicas.iter().zip(&of_replicas) {
+        let [record] = records.as_slice() else { panic!("{key_id} has several records: {records:?}") };
+        let is_interrupted = record["errorCode"] == "Interrupted" && !confirmed.contains(key_id);
+        assert!(record["errorCode"].is_null() || is_interrupted, "{record}");
+    }
 }

@@ -27,11 +27,20 @@ pub trait AuditSink: Send + Sync + fmt::Debug {
     /// crash.
     fn keep_draft(&self, draft: Record) -> PortFuture<'_, Result<(), AuditError>>;
 
-    /// Keeps a record for the log of another Region on stable storage, and waits for that with a deadline. That Region gets
-    /// it later, also after a crash. The default is for a Region without peers.
-    fn pass_on(&self, _region: &RegionName, _record: Record) -> PortFuture<'_, Result<(), AuditError>> {
+    /// Keeps a record for the log of another Region on stable storage in place of its draft, and waits for that with a
+    /// deadline. Dropping the future only ends the wait. That Region gets the record later, also after a crash. The default is
+    /// for a Region without peers.
+    fn pass_on(&self, _region: &RegionName, _record: &Record) -> PortFuture<'_, Result<(), AuditError>> {
         Box::pin(std::future::ready(Ok(())))
     }
+
+    /// Like [`Self::pass_on`], for a draft. The other Region gets it only if the node ends before it is replaced or discarded.
+    fn keep_draft_for(&self, _region: &RegionName, _draft: &Record) -> PortFuture<'_, Result<(), AuditError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Removes the draft for another Region.
+    fn discard_draft_for(&self, _region: &RegionName, _event_id: Uuid) {}
 }
 
 /// Converts the ID of a request for records.

@@ -19,6 +19,12 @@ const INTERRUPTED: Outcome<'static> = Outcome::Failure {
     message: "The node ended or the audit log failed before the request was recorded; it may have taken effect.",
 };
 
+/// The outcome in the draft for a second Region.
+const INTERRUPTED_ELSEWHERE: Outcome<'static> = Outcome::Failure {
+    code: "Interrupted",
+    message: "The request to another Region timed out or was interrupted; it may have taken effect.",
+};
+
 /// Records the calls of one Region in its audit log.
 #[derive(Debug)]
 pub struct CallLog {
@@ -172,6 +178,11 @@ impl CallRecord {
         (self.with_details(INTERRUPTED, collected), Arc::clone(&self.log.sink))
     }
 
+    /// Returns the record for the second Region for the case that this call does not succeed, and the log for it.
+    pub(crate) fn to_draft_elsewhere(&self, call: &CallElsewhere) -> (Record, Arc<dyn AuditSink>) {
+        (self.record_elsewhere(call, INTERRUPTED_ELSEWHERE, &Elements::new()), Arc::clone(&self.log.sink))
+    }
+
     /// Returns whether the caller is authenticated.
     #[must_use]
     pub const fn is_authenticated(&self) -> bool {
@@ -207,7 +218,9 @@ impl CallRecord {
         if outcome == Outcome::Success
             && let Some(call) = self.details.read(|collected| collected.call_elsewhere.clone())
         {
-            self.log.sink.pass_on(&call.key.region, self.record_elsewhere(&call)).await?;
+            let record = self.record_elsewhere(&call, outcome, &call.response);
+            self.details.replace_draft_elsewhere();
+            self.log.sink.pass_on(&call.key.region, &record).await?;
         }
 
         self.is_finished = true;
@@ -220,7 +233,7 @@ impl CallRecord {
         self.log.sink.record(self.to_record(outcome), self.priority).await
     }
 
-    fn record_elsewhere(&self, call: &CallElsewhere) -> Record {
+    fn record_elsewhere(&self, call: &CallElsewhere, outcome: Outcome<'_>, response: &Elements<'_>) -> Record {
         let address = self.address();
         let Requester { request_id, identity, origin } = self.requester(&address);
         let key = &call.key;
@@ -231,9 +244,9 @@ impl CallRecord {
             operation: call.operation.into(),
             identity,
             origin: RequestOrigin { tls: None, ..origin },
-            outcome: Outcome::Success,
+            outcome,
             parameters: &call.parameters,
-            response: &call.response,
+            response,
             additional: &Elements::new(),
             resources: &[Resource { arn: &key.to_string(), account: key.account }],
             recipient: Some(key.account),

@@ -152,7 +152,7 @@ pub struct Collected {
     pub throttled: Option<ThrottleCause>,
     /// The subject of a change that has begun, while its outcome is unknown.
     pub undecided: Option<Box<Subject>>,
-    /// What the log of a second Region gets if the request succeeds.
+    /// What the log of a second Region gets if the request succeeds, or may have taken effect.
     pub call_elsewhere: Option<Box<CallElsewhere>>,
 }
 

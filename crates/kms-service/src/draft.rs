@@ -1,11 +1,12 @@
 //! The draft of a request's audit record. It is on stable storage before the request changes anything, so that a crash
 //! leaves no change without a record (`docs/adr/0009-audit-in-force.md`).
 
-use crate::{AuditDetails, CallRecord, KmsError, Service};
-use kms_audit::{AuditError, Elements, Member};
+use crate::{AuditDetails, AuditSink, CallRecord, KmsError, Service};
+use futures::future::try_join;
+use kms_audit::{AuditError, Elements, Member, Record};
 use kms_core::control::ControlBody;
 use kms_core::regional::{RegionalBody, RegionalOutcome, RegionalRefusal};
-use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec};
+use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, RegionName};
 use std::sync::Arc;
 
 /// The call, as far as its draft needs it.
@@ -16,6 +17,15 @@ pub(crate) struct Draft {
     names_key: Option<bool>,
     /// Whether the call has its record. Work that outlasts the call stores no further draft.
     is_replaced: bool,
+    elsewhere: Option<DraftElsewhere>,
+}
+
+/// The stored draft for the log of a second Region. That Region gets it if it is still here when the request's work ends.
+#[derive(Debug)]
+struct DraftElsewhere {
+    sink: Arc<dyn AuditSink>,
+    region: RegionName,
+    record: Record,
 }
 
 /// What a change concerns, if the parameters of its request may not show it.
@@ -29,7 +39,15 @@ pub struct Subject {
 
 impl Draft {
     pub(crate) const fn of(call: CallRecord) -> Self {
-        Self { call, names_key: None, is_replaced: false }
+        Self { call, names_key: None, is_replaced: false, elsewhere: None }
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        if let Some(DraftElsewhere { sink, region, record }) = &self.elsewhere {
+            drop(sink.pass_on(region, record));
+        }
     }
 }
 
@@ -74,6 +92,32 @@ impl AuditDetails {
         self.set_undecided(subject);
         Ok(())
     }
+
+    /// Makes the draft for the second Region durable, if the request has one.
+    async fn keep_draft_elsewhere(&self) -> Result<(), AuditError> {
+        let call = self.read(|collected| collected.call_elsewhere.clone());
+        let Some((draft, call)) = self.draft.get().zip(call) else { return Ok(()) };
+
+        let (record, sink) = draft.lock().call.to_draft_elsewhere(&call);
+        let stored = sink.keep_draft_for(&call.key.region, &record);
+        draft.lock().elsewhere = Some(DraftElsewhere { sink: Arc::clone(&sink), region: call.key.region, record });
+        stored.await
+    }
+
+    /// Ends the draft for the second Region, because the record of the successful call follows.
+    pub(crate) fn replace_draft_elsewhere(&self) {
+        if let Some(draft) = self.draft.get() {
+            draft.lock().elsewhere = None;
+        }
+    }
+
+    /// Removes the draft for the second Region, because the proposal has no effect.
+    pub(crate) fn discard_draft_elsewhere(&self) {
+        let elsewhere = self.draft.get().and_then(|draft| draft.lock().elsewhere.take());
+        if let Some(DraftElsewhere { sink, region, record }) = elsewhere {
+            sink.discard_draft_for(&region, record.event_id());
+        }
+    }
 }
 
 impl Service {
@@ -105,13 +149,16 @@ impl Service {
         outcome
     }
 
-    /// Keeps the draft of a request that is about to propose a command.
+    /// Keeps the drafts of a request that is about to propose a command.
     pub(crate) async fn draft_proposal(&self, details: &AuditDetails, body: &ControlBody) -> Result<(), KmsError> {
         let subject = match body {
             ControlBody::CreateKeySet(set) => Some(self.new_key(set.account, set.key_id)),
             _ => None,
         };
-        details.keep_draft(subject).await.map_err(|error| undrafted(&error))?;
+        if let Err(error) = try_join(details.keep_draft_elsewhere(), details.keep_draft(subject)).await {
+            details.discard_draft_elsewhere();
+            return Err(undrafted(&error));
+        }
 
         // The request's own record gets the key from its attempt, if the outcome stays unknown.
         details.set_undecided(None);

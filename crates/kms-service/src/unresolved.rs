@@ -149,20 +149,23 @@ impl Service {
         attempt: Attempt<'a>,
     ) -> Result<Result<Attempt<'a>, Refusal>, KmsError> {
         let Some(change) = &attempt.change else { return Err(KmsError::Internal) };
-        self.draft_proposal(&attempt.caller.details, &change.body).await?;
+        let details = &attempt.caller.details;
+        self.draft_proposal(details, &change.body).await?;
 
         let committed = self.control().propose_as(change.id, change.body.clone()).await;
         // The log may contain the proposal of an earlier attempt at another index.
         let committed = committed.map(|done| Committed { index: done.index.filter(|_| !change.is_repeated), ..done });
-        match committed.map(|committed| attempt.caller.details.settled(committed)) {
+        match committed.map(|committed| details.settled(committed)) {
             Ok(Ok(())) => Ok(Ok(attempt)),
             Ok(Err(refusal)) => {
+                details.discard_draft_elsewhere();
                 attempt.settle();
                 Ok(Err(refusal))
             }
             Err(error) => {
                 // An unsent proposal has no effect. That of an earlier request, which timed out, may have one.
                 if error.is_without_effect() && !change.is_repeated {
+                    details.discard_draft_elsewhere();
                     attempt.settle();
                 }
                 Err(error.into())

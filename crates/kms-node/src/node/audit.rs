@@ -155,7 +155,7 @@ impl RegionAudit {
         Ok(Self {
             mirror,
             volumes: Arc::new(Volumes::new(config)),
-            outbox: Arc::new(Outbox::new(Arc::clone(store))),
+            outbox: Arc::new(Outbox::open(Arc::clone(store))?),
             received,
             log,
             drafts,
@@ -461,14 +461,25 @@ impl AuditSink for RegionAudit {
     }
 
     fn keep_draft(&self, draft: Record) -> PortFuture<'_, Result<(), AuditError>> {
-        let stored = tokio::time::timeout(DEADLINE, self.drafts.keep(&draft));
-        Box::pin(stored.map(|stored| stored.unwrap_or(Err(AuditError::Deadline))))
+        with_deadline(self.drafts.keep(&draft))
     }
 
-    fn pass_on(&self, region: &RegionName, record: Record) -> PortFuture<'_, Result<(), AuditError>> {
-        let stored = tokio::time::timeout(DEADLINE, self.outbox.add(region, &record));
-        Box::pin(stored.map(|stored| stored.unwrap_or(Err(AuditError::Deadline))))
+    fn pass_on(&self, region: &RegionName, record: &Record) -> PortFuture<'_, Result<(), AuditError>> {
+        with_deadline(self.outbox.add(region, record))
     }
+
+    fn keep_draft_for(&self, region: &RegionName, draft: &Record) -> PortFuture<'_, Result<(), AuditError>> {
+        with_deadline(self.outbox.keep_draft(region, draft))
+    }
+
+    fn discard_draft_for(&self, region: &RegionName, event_id: Uuid) {
+        self.outbox.discard_draft(region, event_id);
+    }
+}
+
+/// Limits the wait for the store. The timer starts with the wait, so that the future can be dropped outside a runtime.
+fn with_deadline(stored: PortFuture<'static, Result<(), AuditError>>) -> PortFuture<'static, Result<(), AuditError>> {
+    Box::pin(async { tokio::time::timeout(DEADLINE, stored).await.unwrap_or(Err(AuditError::Deadline)) })
 }
 
 #[cfg(test)]

@@ -77,6 +77,7 @@ impl Service {
             tags: &request.tags,
         };
         let initial = initial.check(self, &create, &arn).await?;
+        caller.details.show_elsewhere(creation_of_replica(&entry, arn, &initial));
         let (replica, key_id) = (&request.replica_region, &entry.record.key_id);
         let is_reachable = is_done || self.reserve_replica(replica, key_id, entry.record.account).await?;
         if !is_done {
@@ -85,7 +86,6 @@ impl Service {
         if is_reachable {
             self.peers().await_replica(replica, key_id, self.config().peer_deadline).await;
         }
-        caller.details.show_elsewhere(creation_of_replica(&entry, arn, &initial));
         Ok(ReplicateKeyResponse {
             replica_key_metadata: self.new_replica(&entry, replica, &initial),
             replica_policy: with_account_arns(self.partition(), &initial.policy),

@@ -35,6 +35,7 @@ mod residency;
 mod restore;
 mod rotation;
 mod rsa_encryption;
+mod second_region;
 mod session_keys;
 mod set_deletion;
 mod set_imports;

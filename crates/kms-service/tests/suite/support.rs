@@ -15,4 +15,4 @@ pub(crate) use authentication::authenticate;
 pub(crate) use cluster::{ACCOUNT, Cluster, OTHER_ACCOUNT, admin, admin_of, region, unprivileged, user};
 pub(crate) use control_log::Link;
 pub(crate) use importing::wrap;
-pub(crate) use sources::Dry;
+pub(crate) use sources::{Dry, TestClock};

@@ -3,14 +3,17 @@
 //!
 //! Such a record is in the store before its call is answered, and until the other Region has it. Its row is
 //! `"audited/outbox/" ‖ Region ‖ "/" ‖ event ID`, with its body as the value.
+//!
+//! Its draft is stored before the change is proposed, in the same form under `"audited/outbox-draft/"`. A start moves the
+//! drafts that it finds to the outbox.
 
 use crate::node::api::Front;
 use futures::FutureExt as _;
 use futures::future::join_all;
-use kms_audit::{AuditError, Record};
+use kms_audit::{AuditError, Record, Uuid};
 use kms_proto::peer::v1::RecordCallRequest;
 use kms_service::PortFuture;
-use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
+use kms_store::{Keyspace, Store, StoreError, WriteBatch, scan_prefix};
 use kms_types::RegionName;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -22,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Code;
 
 const PREFIX: &[u8] = b"audited/outbox/";
+const DRAFT_PREFIX: &[u8] = b"audited/outbox-draft/";
 /// Most records that are on their way to one Region at one time.
 const SENT_AT_ONCE: usize = 128;
 /// Pause after a delivery, so that the removals of the next records share a sync.
@@ -45,22 +49,57 @@ struct Outgoing {
 }
 
 impl Outbox {
-    /// Creates the outbox of a store, which may have rows of an earlier run.
-    pub(super) fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, with_new_rows: Mutex::default(), has_new_rows: Notify::new() }
+    /// Opens the outbox of a store, which may have records and drafts of an earlier run.
+    ///
+    /// # Errors
+    /// Fails when the store does.
+    pub(super) fn open(store: Arc<dyn Store>) -> Result<Self, StoreError> {
+        let mut moved = WriteBatch::new();
+        for row in scan_prefix(store.as_ref(), Keyspace::Node, DRAFT_PREFIX) {
+            let (key, body) = row?;
+            moved.put([PREFIX, key.get(DRAFT_PREFIX.len()..).unwrap_or_default()].concat(), body);
+            moved.remove(key);
+        }
+        if !moved.is_empty() {
+            store.write_durably(Keyspace::Node, moved)?;
+        }
+
+        Ok(Self { store, with_new_rows: Mutex::default(), has_new_rows: Notify::new() })
     }
 
-    /// Stores a record for another Region. The future ends when it is durable; dropping it only ends the wait.
+    /// Stores a record for another Region in place of its draft. The future ends when it is durable; dropping it only ends the
+    /// wait.
     pub(super) fn add(&self, to: &RegionName, record: &Record) -> PortFuture<'static, Result<(), AuditError>> {
-        let mut row = WriteBatch::new();
-        row.put(row_key(to, record.event_id().as_bytes()), record.body());
-        // The store reports its own failure.
-        if self.store.write(Keyspace::Node, row).is_err() {
-            return Box::pin(std::future::ready(Err(AuditError::Device)));
-        }
+        let mut rows = WriteBatch::new();
+        rows.put(row_key(PREFIX, to, record.event_id().as_bytes()), record.body());
+        rows.remove(row_key(DRAFT_PREFIX, to, record.event_id().as_bytes()));
+        let stored = self.store_rows(rows);
 
         self.with_new_rows.lock().insert(to.clone());
         self.has_new_rows.notify_one();
+        stored
+    }
+
+    /// Like [`Self::add`], for a draft. This run does not send it.
+    pub(super) fn keep_draft(&self, to: &RegionName, draft: &Record) -> PortFuture<'static, Result<(), AuditError>> {
+        let mut row = WriteBatch::new();
+        row.put(row_key(DRAFT_PREFIX, to, draft.event_id().as_bytes()), draft.body());
+        self.store_rows(row)
+    }
+
+    /// Removes a draft whose change has not happened.
+    pub(super) fn discard_draft(&self, to: &RegionName, event_id: Uuid) {
+        let mut row = WriteBatch::new();
+        row.remove(row_key(DRAFT_PREFIX, to, event_id.as_bytes()));
+        drop(self.store_rows(row));
+    }
+
+    /// Writes rows at once. The future ends when they are durable.
+    fn store_rows(&self, rows: WriteBatch) -> PortFuture<'static, Result<(), AuditError>> {
+        // The store reports its own failure.
+        if self.store.write(Keyspace::Node, rows).is_err() {
+            return Box::pin(std::future::ready(Err(AuditError::Device)));
+        }
 
         let (reply, stored) = oneshot::channel();
         // Sending fails when the request has been given up.
@@ -112,7 +151,7 @@ impl Outbox {
             let mut delivered = WriteBatch::new();
             for (outgoing, has_arrived) in stored.iter().zip(arrivals) {
                 if has_arrived {
-                    delivered.remove(row_key(region, &outgoing.record.event_id));
+                    delivered.remove(row_key(PREFIX, region, &outgoing.record.event_id));
                 }
             }
             let count = delivered.len();
@@ -141,7 +180,7 @@ impl Outbox {
 
     async fn stored_for(&self, region: &RegionName) -> anyhow::Result<Vec<Outgoing>> {
         let store = Arc::clone(&self.store);
-        let prefix = row_key(region, &[]);
+        let prefix = row_key(PREFIX, region, &[]);
         let read = move || scan_prefix(store.as_ref(), Keyspace::Node, &prefix).take(SENT_AT_ONCE).collect();
         let rows: Result<Vec<_>, _> = spawn_blocking(read).await?;
         Ok(rows?.into_iter().filter_map(Outgoing::of_row).collect())
@@ -169,6 +208,6 @@ impl Outgoing {
     }
 }
 
-fn row_key(region: &RegionName, event_id: &[u8]) -> Vec<u8> {
-    [PREFIX, region.as_str().as_bytes(), b"/", event_id].concat()
+fn row_key(prefix: &[u8], region: &RegionName, event_id: &[u8]) -> Vec<u8> {
+    [prefix, region.as_str().as_bytes(), b"/", event_id].concat()
 }
