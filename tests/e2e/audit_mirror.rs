@@ -46,7 +46,7 @@ pub(crate) async fn create(cluster: &Installed, region: &str) -> String {
     created["KeyMetadata"]["KeyId"].as_str().unwrap().to_owned()
 }
 
-fn day_file(folder: &Path) -> PathBuf {
+pub(crate) fn day_file(folder: &Path) -> PathBuf {
     let is_day =
         |file: &PathBuf| file.extension().is_some_and(|it| it == "jsonl") && !file.ends_with("witnesses.jsonl");
     meridian_tests::search::files(folder).into_iter().filter(is_day).max().unwrap()

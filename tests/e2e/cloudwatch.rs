@@ -90,3 +90,30 @@ async fn requests_stay_counted_after_their_records_were_archived_and_the_node_ha
     let client = aws::cloud_watch(&format!("http://{}", cluster.api(US)), US);
     assert_eq!(requests(&client, US, &key_id, "Encrypt").await, 1.0);
 }
+
+#[tokio::test]
+async fn requests_stay_counted_after_a_truncation_of_the_log_and_a_crash() {
+    let mut cluster = Cluster::start();
+    let key_id = keys::create(&cluster.direct(US)).await;
+    for _ in 0..20 {
+        keys::encrypt(&cluster.direct(US), &key_id, b"x").await;
+    }
+    cluster.stop();
+    cluster.start_again();
+
+    // The first line stays, so that the file is still there and ends before the saved position.
+    let open = crate::audit_mirror::day_file(&cluster.region_dir(US).join("data/audit"));
+    let first_line = std::fs::read_to_string(&open).unwrap().find('\n').unwrap() as u64 + 1;
+    std::fs::File::options().write(true).open(&open).unwrap().set_len(first_line).unwrap();
+    eventually("the node has replaced the file", || async {
+        keys::create(&cluster.direct(US)).await;
+        cluster.cli_async(&["status"]).await.stdout.contains("truncated the day's audit file").then_some(())
+    })
+    .await;
+    keys::encrypt(&cluster.direct(US), &key_id, b"x").await;
+
+    cluster.kill();
+    cluster.start_again();
+    let client = aws::cloud_watch(&format!("http://{}", cluster.api(US)), US);
+    assert_eq!(requests(&client, US, &key_id, "Encrypt").await, 21.0);
+}

@@ -52,8 +52,6 @@ pub enum ReadTo {
     Limit(Cursor),
     /// The end of the log.
     End(Cursor),
-    /// The log does not reach the position, so it is not the one that was read before.
-    OtherLog,
 }
 
 /// The requests that the writer has made durable since they were last taken.
@@ -115,7 +113,7 @@ impl RecentRequests {
 
 /// Passes the successful requests with keys between two positions to `see`, until `lines_max` lines are read. Without
 /// `from`, starts with the oldest day. Skips lines that are no unaltered records, pieces that were removed, and the rest of a piece
-/// whose compressed file is damaged.
+/// whose compressed file is damaged. A piece or a log that has lost its end has nothing new before `from`.
 ///
 /// # Errors
 /// When a file cannot be read.
@@ -127,7 +125,7 @@ pub fn read_key_requests(
     mut see: impl FnMut(&KeyRequest),
 ) -> io::Result<ReadTo> {
     if from.is_some_and(|from| from > to) {
-        return Ok(ReadTo::OtherLog);
+        return Ok(ReadTo::End(to));
     }
 
     let chain = Chain::new(files.log().clone());
@@ -137,7 +135,7 @@ pub fn read_key_requests(
         let offset = from.filter(|from| from.day == day).map_or(0, |from| from.offset);
         let Some(content) = files.unless_damaged(day, unless_missing(files.open(piece)))?.flatten() else { continue };
         if content.end()? < offset {
-            return Ok(ReadTo::OtherLog);
+            continue;
         }
 
         let mut lines = Lines::new(content, offset);

@@ -76,10 +76,15 @@ fn requests_that_were_counted_only_in_memory_are_read_after_a_crash() {
 }
 
 #[test]
-fn a_log_that_ends_before_the_position_is_another_one() {
+fn a_log_that_has_lost_its_end_is_counted_from_its_new_end() {
     let (longer, shorter) = (Node::written("eu-west-1", 100), Node::written("eu-west-1", 10));
     let end = end_of(&next_part(&longer, &longer.open(), None, usize::MAX));
-    assert_eq!(next_part(&shorter, &shorter.open(), end, 7).to, ReadTo::OtherLog);
+    let log = shorter.open();
+    let part = next_part(&shorter, &log, end, 7);
+    assert_eq!(part.requests, 0);
+
+    append(&log, decrypt(10, DAY_ONE + DAY));
+    assert_eq!(next_part(&shorter, &log, end_of(&part), 7).requests, 1);
 }
 
 #[test]

@@ -137,10 +137,9 @@ impl CountedRequests {
         let now = self.clock.now();
         let expiring = self.service.expiring_keys().into_iter();
         figures.observe(now, expiring.map(|(account, key, valid_to)| Expiring { account, key, valid_to }));
-        let files = self.audit.files()?;
-        // After a clock that was ahead, even the oldest day can be in the future.
-        let oldest = files.days().first().map_or(now, |day| day.start().min(now));
         if figures.are_ahead_of(now) {
+            // Even the oldest day can be in the future.
+            let oldest = self.audit.files()?.days().first().map_or(now, |day| day.start().min(now));
             tracing::warn!("the clock was far ahead: the requests of each key are counted again from the audit log");
             figures.forget_since(oldest);
         }
@@ -156,24 +155,11 @@ impl CountedRequests {
                 }
             }
         })?;
-        let is_all = match read {
-            ReadTo::Limit(to) => {
-                figures.position = Some(position(to));
-                false
-            }
-            ReadTo::End(to) => {
-                figures.position = Some(position(to));
-                true
-            }
-            ReadTo::OtherLog => {
-                tracing::warn!("the audit log is not the one that was counted: its requests are counted again");
-                figures.forget_since(oldest);
-                false
-            }
-        };
+        let (ReadTo::Limit(to) | ReadTo::End(to)) = read;
+        figures.position = Some(position(to));
         figures.add(batch);
         figures.tidy(now);
-        Ok((figures, is_all))
+        Ok((figures, matches!(read, ReadTo::End(_))))
     }
 
     /// Saves the figures. They change without requests too: expiring key material has a sample in each minute.
