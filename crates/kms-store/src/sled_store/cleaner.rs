@@ -27,10 +27,8 @@ const OWED_BEHIND: u64 = 2_048;
 const TURNS_WHEN_BEHIND: u32 = 4;
 /// Most pages owed. Bounds the work that continues after the last write.
 const OWED_MAX: u64 = 65_536;
-/// Most pages in one turn. Bounds the time by which a turn delays a barrier.
+/// Most pages in one turn. Bounds the time by which a turn delays a barrier if sled's queue is empty.
 const PAGES_PER_TURN: u64 = 48;
-/// Most bytes that the cleaner's own row adds between two flushes. If sled has written no more, its queue is empty.
-const OWN_BYTES_MAX: u64 = 1_200;
 
 /// What writers have done to the rows, and what the cleaner has done about it.
 #[derive(Debug, Default)]
@@ -93,8 +91,9 @@ impl Cleaner {
         Ok(self.owed >= OWED_MIN)
     }
 
-    /// Moves pages until none waits or the unsynced bytes call for a sync. They count towards the same bound as those of
-    /// writers.
+    /// Moves pages until the unsynced bytes call for a sync. They count towards the same bound as those of writers.
+    ///
+    /// A flush without a page does not show that sled's queue is empty: the queue also has pages that have moved already.
     fn take_turn(&mut self) -> Result<(), StoreError> {
         let (disk, failed) = (&self.disk, |error| StoreError::from_sled("clean the database", error));
         for _ in 0..PAGES_PER_TURN / PAGES_PER_FLUSH {
@@ -110,41 +109,7 @@ impl Cleaner {
             if disk.unsynced.add(written) == Duty::WaitForSync {
                 break;
             }
-
-            // sled's queue is empty. The turn counts as done, because further writes would move no page.
-            if written <= OWN_BYTES_MAX {
-                self.owed = self.owed.saturating_sub(PAGES_PER_TURN);
-                break;
-            }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::StoreOptions;
-    use crate::sled_store::{Barrier, open_sled};
-    use std::fs::File;
-
-    #[test]
-    fn a_turn_ends_after_one_flush_if_no_page_waits() {
-        const TURNS: u64 = 20;
-        let directory = tempfile::tempdir().unwrap();
-        let db = open_sled(directory.path(), &StoreOptions::default()).unwrap();
-        let file = File::open(directory.path().join("db")).unwrap();
-        let disk = Disk { db, file, barrier: Barrier::FlushAndSync, unsynced: Arc::default(), usage: Arc::default() };
-        disk.sync().unwrap();
-
-        let mut cleaner = Cleaner::new(Arc::new(disk));
-        cleaner.owed = TURNS * PAGES_PER_TURN;
-        for _ in 0..TURNS {
-            cleaner.take_turn().unwrap();
-        }
-
-        let written = cleaner.disk.usage.cleaned_bytes();
-        assert_eq!(cleaner.owed, 0);
-        assert!(written <= TURNS * OWN_BYTES_MAX, "{written}");
     }
 }
