@@ -37,7 +37,8 @@ impl Day {
     }
 
     /// Returns the next day, or this one if it is the last that can be represented.
-    pub(crate) fn next(self) -> Self {
+    #[must_use]
+    pub fn next(self) -> Self {
         self.0.tomorrow().map_or(self, Self)
     }
 

@@ -107,6 +107,12 @@ impl Figures {
         minutes > minute_of(now).saturating_add(DAY)
     }
 
+    /// Returns whether the counts of this time are still kept.
+    #[must_use]
+    pub fn reach_back_to(&self, time: Timestamp) -> bool {
+        self.length_at(minute_of(time)).is_some()
+    }
+
     /// Adds the keys whose imported material expires, as they are now.
     pub fn observe(&mut self, now: Timestamp, expiring: impl IntoIterator<Item = Expiring>) {
         self.expirations.observe(now, expiring);

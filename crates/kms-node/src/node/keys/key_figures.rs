@@ -138,10 +138,9 @@ impl CountedRequests {
         let expiring = self.service.expiring_keys().into_iter();
         figures.observe(now, expiring.map(|(account, key, valid_to)| Expiring { account, key, valid_to }));
         if figures.are_ahead_of(now) {
-            // Even the oldest day can be in the future.
-            let oldest = self.audit.files()?.days().first().map_or(now, |day| day.start().min(now));
+            let log_start = self.audit.files()?.pieces().first().map(|it| Cursor { day: it.day, offset: it.start });
             tracing::warn!("the clock was far ahead: the requests of each key are counted again from the audit log");
-            figures.forget_since(oldest);
+            prepare_recount(&mut figures, log_start, now);
         }
         let mut batch = Batch::default();
         let from = figures.position.as_ref().and_then(cursor);
@@ -221,6 +220,22 @@ impl KeyFigures for CountedRequests {
     }
 }
 
+/// Drops the counts that the log can give again, and sets the position from which it is read.
+fn prepare_recount(figures: &mut Figures, log_start: Option<Cursor>, now: Timestamp) {
+    // Even the oldest day can be in the future.
+    let oldest = log_start.map_or(now, |start| start.day.start().min(now));
+    let Some(start) = log_start.filter(|start| start.offset > 0 && figures.reach_back_to(oldest)) else {
+        figures.forget_since(oldest);
+        return;
+    };
+
+    // The first records of that day were archived or have expired, so its counts stay.
+    let next_day = Cursor { day: start.day.next(), offset: 0 };
+    let counted_to = figures.position.as_ref().and_then(cursor);
+    figures.forget_since(next_day.day.start().min(now));
+    figures.position = counted_to.map(|counted_to| position(counted_to.min(next_day)));
+}
+
 fn load(path: &Path) -> io::Result<Figures> {
     match std::fs::read(path) {
         Ok(bytes) => Figures::from_bytes(&bytes).map_err(io::Error::other),
@@ -242,4 +257,51 @@ fn cursor(position: &LogPosition) -> Option<Cursor> {
 
 fn position(cursor: Cursor) -> LogPosition {
     LogPosition { day: cursor.day.to_string(), offset: cursor.offset }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MILLIS: u64 = 86_400_000;
+
+    fn noon(day: u64) -> Timestamp {
+        Timestamp::from_millis((20_000 + day) * DAY_MILLIS + DAY_MILLIS / 2)
+    }
+
+    fn at(day: u64, offset: u64) -> Cursor {
+        Cursor { day: Day::of(noon(day)), offset }
+    }
+
+    /// Counts one key on each day up to `today`, and lets the clock jump. Returns the keys that stay, and the position.
+    fn after_jump(today: u64, days_ahead: u64, log_start: Cursor) -> (usize, Option<Cursor>) {
+        let account = AccountId::parse("111122223333").unwrap();
+        let mut batch = Batch::default();
+        for day in 0..=today {
+            let key = KeyId::single_region([u8::try_from(day).unwrap(); 16]);
+            batch.count(noon(day), account, key, Operation::parse("Encrypt").unwrap(), 1);
+        }
+        let mut figures = Figures::default();
+        figures.add(batch);
+        figures.position = Some(position(at(today, 900)));
+        figures.tidy(noon(today + days_ahead));
+
+        let now = Timestamp::from_millis(noon(today).millis() + 60_000);
+        assert!(figures.are_ahead_of(now));
+        prepare_recount(&mut figures, Some(log_start), now);
+        assert!(!figures.are_ahead_of(now));
+        (figures.counted(account, at(0, 0).day.start()).len(), figures.position.as_ref().and_then(cursor))
+    }
+
+    #[test]
+    fn a_recount_keeps_the_counts_of_a_day_that_the_log_has_only_in_part() {
+        assert_eq!(after_jump(2, 30, at(0, 500)), (1, Some(at(1, 0))));
+        assert_eq!(after_jump(0, 30, at(0, 500)), (1, Some(at(0, 900))));
+    }
+
+    #[test]
+    fn a_recount_reads_the_whole_log_if_its_first_day_is_complete_or_has_no_counts_left() {
+        assert_eq!(after_jump(2, 30, at(0, 0)), (0, None));
+        assert_eq!(after_jump(2, 1_000, at(0, 500)), (0, None));
+    }
 }
