@@ -113,7 +113,7 @@ impl RecentRequests {
 
 /// Passes the successful requests with keys between two positions to `see`, until `lines_max` lines are read. Without
 /// `from`, starts with the oldest day. Skips lines that are no unaltered records, pieces that were removed, and the rest of a piece
-/// whose compressed file is damaged. A piece or a log that has lost its end has nothing new before `from`.
+/// whose compressed file is damaged. Also skips a truncated piece or log that now ends before `from`.
 ///
 /// # Errors
 /// When a file cannot be read.

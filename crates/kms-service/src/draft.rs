@@ -20,7 +20,7 @@ pub(crate) struct Draft {
     elsewhere: Option<DraftElsewhere>,
 }
 
-/// The stored draft for the log of a second Region. That Region gets it if it is still here when the request's work ends.
+/// The stored draft for the log of a second Region. Unless it is replaced or discarded, it is sent when the request ends.
 #[derive(Debug)]
 struct DraftElsewhere {
     sink: Arc<dyn AuditSink>,
