@@ -3,8 +3,9 @@
 
 use crate::alone;
 use crate::faults::WallClock;
+use aws_sdk_cloudwatch::config::Credentials;
 use meridian_tests::installed::Installed;
-use meridian_tests::{EU, US, eventually, http1};
+use meridian_tests::{EU, US, aws, eventually, http1, keys};
 use serde_json::{Value, json};
 
 const WITNESS: &str = "eu-north-1";
@@ -61,4 +62,39 @@ async fn a_clock_jump_destroys_nothing_and_ends_when_the_clock_is_right() {
         drop(cluster.done(US, "CancelKeyDeletion", &json!({ "KeyId": key_id })).await);
         drop(cluster.done(US, "EnableKey", &json!({ "KeyId": key_id })).await);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_that_is_years_ahead_drops_no_counts_of_archived_requests() {
+    let _alone = alone().await;
+    let mut cluster = Installed::make(&[US], &[]);
+    cluster.serve_http();
+    let clock = WallClock::new(&cluster.directory());
+    cluster.set_environment(US, &clock.environment());
+    cluster.start_all().await;
+
+    let key_id = keys::create(&cluster.kms(US)).await;
+    keys::encrypt(&cluster.kms(US), &key_id, b"x").await;
+    let administrator = cluster.administrator(US);
+    let credentials = Credentials::new(administrator.access_key, administrator.secret_key, None, None, "tests");
+    let config = aws::cloud_watch(&format!("http://{}", cluster.api(US)), US).config().to_builder();
+    let config = config.credentials_provider(credentials).build();
+    let metrics = async || {
+        let listed = aws_sdk_cloudwatch::Client::from_conf(config.clone()).list_metrics().send().await;
+        listed.unwrap().metrics().to_vec()
+    };
+    let before = metrics().await;
+    assert!(!before.is_empty());
+
+    let archive = tempfile::tempdir().unwrap();
+    drop(
+        cluster.cli(&["audit", "archive", "--out", archive.path().to_str().unwrap(), "--keep-days", "0"]).await.done(),
+    );
+
+    // A node updates and saves its counts when it stops.
+    clock.set("+600d");
+    assert!(cluster.stop(US).success());
+    clock.set("+0");
+    cluster.start_again(US).await;
+    assert_eq!(metrics().await, before);
 }

@@ -157,7 +157,8 @@ impl CountedRequests {
         let (ReadTo::Limit(to) | ReadTo::End(to)) = read;
         figures.position = Some(position(to));
         figures.add(batch);
-        figures.tidy(now);
+        // Dropping counts cannot be undone, so a wall clock that jumps ahead must not age them.
+        figures.tidy(self.clock.earliest());
         Ok((figures, matches!(read, ReadTo::End(_))))
     }
 
