@@ -93,7 +93,7 @@ impl Cleaner {
 
     /// Moves pages until the unsynced bytes call for a sync. They count towards the same bound as those of writers.
     ///
-    /// A turn goes on after a flush that moves no page, because sled's queue also lists pages that have moved already.
+    /// Continues after a flush that moves no page, because sled's queue also lists pages that have already moved.
     fn take_turn(&mut self) -> Result<(), StoreError> {
         let (disk, failed) = (&self.disk, |error| StoreError::from_sled("clean the database", error));
         for _ in 0..PAGES_PER_TURN / PAGES_PER_FLUSH {
