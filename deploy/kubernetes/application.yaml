@@ -1,6 +1,6 @@
 # An application that uses Meridian with its service account's token, and with the agent as a sidecar. It runs under the
 # pod security level `restricted`, and needs Kubernetes 1.29 or later. Replace the images, the endpoints and the role;
-# docs/applications.md has the commands.
+# docs/agent.md has the commands.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: meridian-agent
-          image: registry.example.net/meridian:0.6.0
+          image: registry.example.net/meridian:1.0.0
           # This makes it a sidecar, which starts before the application and stops after it.
           restartPolicy: Always
           args:

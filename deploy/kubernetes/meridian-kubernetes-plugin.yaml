@@ -1,5 +1,5 @@
 # The KMS plugin as a static pod, for /etc/kubernetes/manifests of each machine with an API server. Replace IMAGE, KEY-ID
-# and the Regions; docs/kubernetes.md has the commands.
+# and the Regions; docs/integrations.md#kubernetes-secrets has the commands.
 apiVersion: v1
 kind: Pod
 metadata:
