@@ -53,7 +53,7 @@ fn recorded(cluster: &Cluster, region: &str, counts: &mut BTreeMap<String, usize
     let mut records = 0;
     for file in meridian_tests::search::files(&cluster.region_dir(region).join("data/audit")) {
         let name = file.file_name().unwrap().to_string_lossy().into_owned();
-        // A piece that has just been compressed may still have its plain file.
+        // A segment that has just been compressed may still have its plain file.
         let is_compressed = name.ends_with(".jsonl.zst") && !file.with_extension("").exists();
         if !(name.starts_with("audit-") && (name.ends_with(".jsonl") || is_compressed)) {
             continue;

@@ -18,8 +18,8 @@ async fn archive_all(cluster: &Installed, to: &str) {
     assert!(!archived.stderr.contains("upgrade finish"), "a ready Region knows its format level: {archived:?}");
 }
 
-/// Returns a Region's pieces in an archive, oldest first.
-fn pieces(archive: &str, region: &str) -> Vec<PathBuf> {
+/// Returns a Region's segments in an archive, oldest first.
+fn segments(archive: &str, region: &str) -> Vec<PathBuf> {
     let mut files = search::files(&Path::new(archive).join(region));
     files.retain(|file| file.extension().is_some_and(|it| it == "zst"));
     files.sort();
@@ -59,7 +59,7 @@ async fn a_copy_of_an_archive_is_read_alone_with_the_records_from_before_a_lost_
     let unread = cluster.cli(&["audit", "verify"]).await.done().stdout;
     assert!(!unread.contains("whole") && unread.contains("records not read"), "{unread}");
 
-    let before_loss = pieces(&copy, AP)[0].parent().unwrap().to_owned();
+    let before_loss = segments(&copy, AP)[0].parent().unwrap().to_owned();
     let moved = cluster.directory().join("moved");
     std::fs::rename(&before_loss, &moved).unwrap();
     let lacking = cluster.cli(&["audit", "verify", "--archive", &copy]).await;
@@ -78,7 +78,7 @@ async fn a_copy_of_an_archive_is_read_alone_with_the_records_from_before_a_lost_
 
     // Nothing names the folder from before the lost disk, but its number is missing.
     std::fs::remove_dir_all(Path::new(&copy).join(format!("{AP}.folders"))).unwrap();
-    std::fs::remove_dir_all(pieces(&copy, AP)[0].parent().unwrap()).unwrap();
+    std::fs::remove_dir_all(segments(&copy, AP)[0].parent().unwrap()).unwrap();
     std::fs::remove_dir_all(Path::new(&copy).join(US)).unwrap();
     let reduced = cli::run(&["audit", "verify", "--archive", &copy]);
     assert!(reduced.code == 1 && reduced.stdout.contains("0001* is missing"), "{reduced:?}");
@@ -86,7 +86,7 @@ async fn a_copy_of_an_archive_is_read_alone_with_the_records_from_before_a_lost_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_or_edited_piece_is_a_finding_and_hides_no_later_record() {
+async fn a_missing_or_edited_segment_is_a_finding_and_hides_no_later_record() {
     let cluster = Installed::start(&[EU], &[]).await;
     let archive = folder(&cluster, "archive");
     let mut keys = Vec::new();
@@ -98,12 +98,12 @@ async fn a_missing_or_edited_piece_is_a_finding_and_hides_no_later_record() {
     let search = ["audit", "search", "--archive", &archive, "--operation", "CreateKey", "--output", "json"];
     assert_eq!(created_keys(&cluster.cli(&search).await.done().json()), keys);
 
-    for (index, piece) in pieces(&archive, EU).iter().enumerate() {
-        let content = std::fs::read(piece).unwrap();
+    for (index, segment) in segments(&archive, EU).iter().enumerate() {
+        let content = std::fs::read(segment).unwrap();
         let mut others = keys.clone();
         others.remove(index);
 
-        std::fs::remove_file(piece).unwrap();
+        std::fs::remove_file(segment).unwrap();
         for verified in [cli::run(&verify), cluster.cli(&verify).await] {
             assert_eq!(verified.code, 1, "{verified:?}");
         }
@@ -112,15 +112,15 @@ async fn a_missing_or_edited_piece_is_a_finding_and_hides_no_later_record() {
         assert_eq!(created_keys(&found.json()), others);
 
         let text = String::from_utf8(zstd::decode_all(content.as_slice()).unwrap()).unwrap();
-        std::fs::write(piece.with_extension(""), text.replace("SYMMETRIC_D", "SYMMETRIC_X")).unwrap();
+        std::fs::write(segment.with_extension(""), text.replace("SYMMETRIC_D", "SYMMETRIC_X")).unwrap();
         let verified = cli::run(&verify);
         assert!(verified.code == 1 && verified.stdout.contains("was edited"), "{verified:?}");
         let found = cli::run(&search);
         assert!(found.code == 1 && found.stderr.contains("are damaged"), "{found:?}");
         assert_eq!(created_keys(&found.json()), others);
 
-        std::fs::remove_file(piece.with_extension("")).unwrap();
-        std::fs::write(piece, content).unwrap();
+        std::fs::remove_file(segment.with_extension("")).unwrap();
+        std::fs::write(segment, content).unwrap();
     }
     drop(cli::run(&verify).done());
 

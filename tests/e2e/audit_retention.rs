@@ -24,7 +24,7 @@ async fn fill(cluster: &Installed, seed: &str, is_enough: impl Fn() -> bool) {
     panic!("the log has not reached its limit");
 }
 
-fn count_pieces(folder: &Path) -> usize {
+fn count_segments(folder: &Path) -> usize {
     search::files(folder).iter().filter(|file| file.extension().is_some_and(|it| it == "zst")).count()
 }
 
@@ -37,7 +37,7 @@ async fn verify(cluster: &Installed, options: &[&str]) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_archives_and_its_mirror_deletes_old_pieces_without_an_operator() {
+async fn a_region_archives_and_its_mirror_deletes_old_segments_without_an_operator() {
     let mut cluster = Installed::make(&[EU], &[]);
     let archive = cluster.directory().join("archive");
     let to = archive.to_str().unwrap();
@@ -77,7 +77,7 @@ async fn a_region_archives_and_its_mirror_deletes_old_pieces_without_an_operator
 
     // An operator moves the rest within the day. The mirror gets every record first, so it keeps its one folder.
     drop(cluster.cli(&["audit", "archive", "--to", to, "--keep-days", "0"]).await.done());
-    assert_eq!(count_pieces(&audit), 0);
+    assert_eq!(count_segments(&audit), 0);
     let searched = cluster.cli(&["audit", "search", "--operation", "CreateKey"]).await.done();
     assert!(searched.stderr.contains(&format!("were archived in {to}")), "{searched:?}");
     let forecast = cluster.cli(&["readiness", "--output", "json"]).await.json();
@@ -121,14 +121,14 @@ async fn a_missing_archive_is_reported_and_the_files_of_a_former_log_in_it_stay(
     std::fs::write(&former, "a record of a former log\n").unwrap();
     cluster.start_again(EU).await;
     eventually("the days are archived", || async {
-        (has_notes(&audit, "archived") && count_pieces(&audit) == 0).then_some(())
+        (has_notes(&audit, "archived") && count_segments(&audit) == 0).then_some(())
     })
     .await;
 
     assert_eq!(std::fs::read_to_string(&former).unwrap(), "a record of a former log\n");
     drop(cluster.cli(&["status"]).await.done());
 
-    // Every piece that is present is checked.
+    // Every segment that is present is checked.
     let with_former = cluster.cli(&["audit", "verify", "--archive", to]).await;
     assert!(with_former.code == 1 && with_former.stdout.contains("2020-01-02"), "{with_former:?}");
     std::fs::remove_file(former).unwrap();

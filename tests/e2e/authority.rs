@@ -34,7 +34,7 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     advance(&cluster, "", "No replacement").await;
     advance(&cluster, "--begin", "Step 1 of 4").await;
     deliver(&cluster, &[US, EU]);
-    is_held_back(&cluster, "--begin", &["Region ap-southeast-1 does not trust the new authority (ca.pem)"]).await;
+    is_held_back(&cluster, "--begin", &["Region ap-southeast-1 does not trust the new CA (ca.pem)"]).await;
     let status = cluster.cli(&["status"]).await;
     assert!(status.stdout.contains("The setting tls.ca differs between Regions"), "{status:?}");
     deliver(&cluster, &[AP]);
@@ -66,11 +66,11 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
         deliver(&cluster, &[region]);
         applications.keep_working().await;
     }
-    is_held_back(&cluster, "", &["Region ap-southeast-1 still trusts the former authority (ca.pem)"]).await;
+    is_held_back(&cluster, "", &["Region ap-southeast-1 still trusts the former CA (ca.pem)"]).await;
     call_as_principal(&former).await.unwrap_err();
     call_as_principal(&renewed).await.unwrap();
     deliver(&cluster, &[AP]);
-    advance(&cluster, "", "The authority is replaced").await;
+    advance(&cluster, "", "The CA is replaced").await;
     advance(&cluster, "", "No replacement").await;
     applications.update_bundle(&cluster).await;
     applications.end().await;
@@ -89,7 +89,7 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     std::fs::copy(cluster.directory().join("ca/former-ca-key.pem"), &key).unwrap();
     let add = ["region", "add", "sa-east-1=127.0.0.20", "--no-wait"];
     let refused = cluster.cli(&add).await;
-    assert!(refused.code != 0 && refused.stderr.contains("no Region trusts the authority of the key"), "{refused:?}");
+    assert!(refused.code != 0 && refused.stderr.contains("no Region trusts the CA of the key"), "{refused:?}");
     assert!(!cluster.cli(&["region", "list"]).await.done().stdout.contains("sa-east-1"));
     std::fs::write(&key, present_key).unwrap();
     drop(cluster.cli(&add).await.done());
@@ -143,7 +143,7 @@ async fn the_mirror_and_the_plugin_take_new_certificates_without_a_signal() {
     .await;
 
     advance(&cluster, "--yes", "Step 3 of 4").await;
-    for next in ["Step 4 of 4", "The authority is replaced"] {
+    for next in ["Step 4 of 4", "The CA is replaced"] {
         deliver(&cluster, &REGIONS);
         advance(&cluster, "", next).await;
     }

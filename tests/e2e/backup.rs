@@ -1,6 +1,7 @@
 //! A backup under load, the loss of the Region's disk, and the return of what only the backup has.
 
 use aws_sdk_kms::types::{GrantOperation, KeySpec, KeyState, KeyUsageType, MacAlgorithmSpec, SigningAlgorithmSpec};
+use meridian_tests::cli::Answer;
 use meridian_tests::{Cluster, ClusterOptions, EU, Kms, US, blob, eventually, keys};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -32,9 +33,18 @@ impl Files {
         cluster.cli_async(&made).await.done().json()
     }
 
-    async fn restore(&self, cluster: &Cluster, more: &[&str]) -> Value {
+    async fn run_restore(&self, cluster: &Cluster, more: &[&str]) -> Answer {
         let command = ["restore", &self.backup, "--identity", &self.identity, "--to", US, "--yes", "--output", "json"];
-        cluster.cli_async(&[&command, more].concat()).await.done().json()["restored"].clone()
+        cluster.cli_async(&[&command, more].concat()).await
+    }
+
+    async fn restore(&self, cluster: &Cluster, more: &[&str]) -> Value {
+        self.run_restore(cluster, more).await.done().json()["restored"].clone()
+    }
+
+    /// Restores the file to a Region that knows of later changes.
+    async fn restore_outdated(&self, cluster: &Cluster, more: &[&str]) -> Value {
+        self.run_restore(cluster, more).await.still_incomplete().json()["restored"].clone()
     }
 }
 
@@ -137,7 +147,7 @@ async fn a_region_gets_back_what_only_its_backup_has() {
     .await;
     us.describe_key().key_id(&symmetric).send().await.unwrap_err();
 
-    let restored = files.restore(&cluster, &[]).await;
+    let restored = files.restore_outdated(&cluster, &[]).await;
     drop(cluster.cli_async(&["region", "stop-waiting", US, "--yes"]).await.done());
     let mut expected = vec![symmetric.as_str(), &mac_key, &signer];
     expected.sort_unstable();
@@ -228,14 +238,14 @@ async fn users_and_replicas_return_to_a_new_cluster() {
     }
     before.start_again();
     let after = before;
-    let restored = files.restore(&after, &["--new-cluster"]).await;
+    let restored = files.restore_outdated(&after, &["--new-cluster"]).await;
     let revocable = &restored["may_have_been_revoked"];
     assert_eq!(ids(&revocable["keys"]), [key_id.as_str()]);
     assert_eq!(ids(&revocable["grants"]), [format!("{key_id}/{grant_id}")]);
     let [access_key, user] = ids(&revocable["shared"]).try_into().unwrap();
     assert!(access_key.starts_with("access key AKIA") && user == "user 111122223333/worker", "{restored}");
     let restore = ["restore", &later, "--identity", &files.identity, "--to", EU, "--yes", "--new-cluster"];
-    drop(after.cli_async(&restore).await.done());
+    drop(after.cli_async(&restore).await.still_incomplete());
     for region in [US, EU] {
         // The lost cluster's folder is still there, and may have later changes than the file.
         drop(after.cli_async(&["region", "stop-waiting", region, "--yes"]).await.done());

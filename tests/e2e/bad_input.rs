@@ -20,10 +20,10 @@ fn error(answer: &RawResponse) -> (u16, String, String) {
     (answer.status, name, message)
 }
 
-/// Sends a request to the Region and to the front door, checks that both return the same error, and returns its text.
+/// Sends a request to the Region and to the shared endpoint, checks that both return the same error, and returns its text.
 async fn refused(cluster: &Cluster, make: impl Fn(&str) -> RawRequest, expected: &str) -> String {
     let mut texts = Vec::new();
-    for address in [cluster.api(US), cluster.front_door()] {
+    for address in [cluster.api(US), cluster.shared_endpoint()] {
         let (status, name, message) = error(&make(&address).send(&address).await);
         assert_eq!((status, name.as_str()), (400, expected), "{message}");
         texts.push(message);
@@ -94,7 +94,7 @@ async fn missing_members_are_named() {
 #[tokio::test]
 async fn a_request_without_a_body_is_refused() {
     let cluster = cluster();
-    for address in [cluster.api(US), cluster.front_door()] {
+    for address in [cluster.api(US), cluster.shared_endpoint()] {
         let answer = RawRequest::signed(&address, &signer(), "DescribeKey", "").send(&address).await;
         let (status, name, _) = error(&answer);
         assert_eq!(status, 400);
@@ -117,12 +117,12 @@ async fn a_target_that_names_no_operation_is_refused() {
     }
 }
 
-/// Also detects a front door that returns another error for this than the Regions.
+/// Also detects a shared endpoint that returns another error for this than the Regions.
 #[tokio::test]
 async fn a_body_of_ten_megabytes_is_too_large() {
     let cluster = cluster();
     let body = format!("{{\"Description\":\"{}\"}}", "x".repeat(10 << 20));
-    for address in [cluster.api(US), cluster.front_door()] {
+    for address in [cluster.api(US), cluster.shared_endpoint()] {
         let answer = RawRequest::signed(&address, &signer(), "CreateKey", &body).send(&address).await;
         assert_eq!(answer.status, 413, "{answer:?}");
         let sizes = format!("it has {} bytes or more, and the limit is 1048576 bytes.", body.len());
@@ -217,7 +217,7 @@ async fn answers_of_both_services_and_their_errors_have_the_names_of_headers_tha
         "Pragma",
         "x-amzn-RequestId",
     ];
-    for address in [cluster.api(US), cluster.front_door()] {
+    for address in [cluster.api(US), cluster.shared_endpoint()] {
         for operation in ["ListKeys", "DescribeKey"] {
             let answer = RawRequest::signed(&address, &signer(), operation, "{}").send(&address).await;
             assert_eq!(answer.header_names, expected, "{answer:?}");
@@ -255,7 +255,7 @@ async fn no_input_ends_the_process() {
         b"POST / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\nconnection: close\r\n\r\nffffffffff\r\n",
         long_header.as_bytes(),
     ];
-    for address in [cluster.api(US), cluster.front_door(), cluster.operations(US), cluster.grpc(US)] {
+    for address in [cluster.api(US), cluster.shared_endpoint(), cluster.operations(US), cluster.grpc(US)] {
         for noise in noises {
             send_noise(&address, noise).await;
         }

@@ -89,6 +89,13 @@ async fn status_names_a_link_that_is_slower_than_the_heartbeat() {
     eventually("the slow link is named", is_named).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn regions_whose_handshake_takes_over_two_seconds_form_a_cluster() {
+    let cluster = Cluster::start_with(ClusterOptions::with(&["--latency", "500ms"]));
+    let key_id = keys::create_primary(&cluster.direct(US)).await;
+    assert!(key_id.starts_with("mrk-"), "{key_id}");
+}
+
 /// The cluster has the heartbeat of 150 ms that version 0.2 wrote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_links_delay_changes_and_then_stop_them_but_never_end_the_lease() {

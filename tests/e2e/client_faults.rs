@@ -36,7 +36,7 @@ async fn state(cluster: &Cluster) -> Value {
 async fn faults_strike_the_chosen_calls_at_both_ports() {
     let cluster = Cluster::start();
     let keys = async || cluster.direct(US).list_keys().send().await.unwrap().keys().len();
-    for address in [cluster.front_door(), cluster.door(US)] {
+    for address in [cluster.shared_endpoint(), cluster.proxy(US)] {
         let errors: [(&[&str], _, _); 3] = [
             (&["throttle"], 400, "ThrottlingException"),
             (&["fail"], 500, "InternalFailure"),
@@ -46,7 +46,7 @@ async fn faults_strike_the_chosen_calls_at_both_ports() {
             cluster.chaos(&[fault, &[US, "--operations", "ListKeys"]].concat()).await;
             assert_eq!(call(&address, US, "ListKeys").await, (status, code.to_owned()));
             assert_eq!(call(&address, US, "ListAliases").await.0, 200);
-            assert_eq!(call(&cluster.front_door(), EU, "ListKeys").await.0, 200);
+            assert_eq!(call(&cluster.shared_endpoint(), EU, "ListKeys").await.0, 200);
             cluster.chaos(&["heal"]).await;
         }
 
@@ -74,7 +74,7 @@ async fn faults_strike_the_chosen_calls_at_both_ports() {
         cluster.chaos(&["throttle", US, "--share", "50%", "--random-seed", seed]).await;
         let mut statuses = Vec::new();
         for _ in 0..24 {
-            statuses.push(call(&cluster.door(US), US, "ListKeys").await.0);
+            statuses.push(call(&cluster.proxy(US), US, "ListKeys").await.0);
         }
         cluster.chaos(&["heal"]).await;
         statuses
@@ -87,7 +87,7 @@ async fn faults_strike_the_chosen_calls_at_both_ports() {
     assert_eq!(cluster.cli(&["chaos", "throttle", "mars-north-1"]).code, 1);
     assert_eq!(cluster.cli(&["chaos", "throttle", US, "--operations", "decrypt"]).code, 2);
     cluster.chaos(&["kill", US]).await;
-    assert!(is_closed_without_an_answer(begin_creation(&cluster.door(US)).await).await);
+    assert!(is_closed_without_an_answer(begin_creation(&cluster.proxy(US)).await).await);
 }
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn a_timed_fault_ends_and_leaves_the_others_in_force() {
         assert_eq!(link["latency_ms"], if is([US, EU]) { 3 } else { 0 }, "{link}");
         assert!(link["bandwidth_kib"].is_null() && link["blocked_from"].is_null(), "{link}");
     }
-    assert_eq!(call(&cluster.door(US), US, "ListKeys").await.0, 200);
+    assert_eq!(call(&cluster.proxy(US), US, "ListKeys").await.0, 200);
 
     // A later request for the process cancels the automatic end.
     cluster.chaos(&["pause", EU, "--for", "1h"]).await;
@@ -126,7 +126,7 @@ async fn a_timed_fault_ends_and_leaves_the_others_in_force() {
     cluster.chaos(&["pause", AP]).await;
     let healed = cluster.cli(&["chaos", "heal"]).done().stdout;
     let advice =
-        format!("`meridian chaos reset --port {}` ends that too.", cluster.front_door().replace("127.0.0.1:", ""));
+        format!("`meridian chaos reset --port {}` ends that too.", cluster.shared_endpoint().replace("127.0.0.1:", ""));
     assert_eq!(healed, format!("All links work. Region {AP} is still paused. Region {EU} is still dead. {advice}\n"));
     assert_eq!(state(&cluster).await["faults"], serde_json::json!([]));
 }

@@ -69,6 +69,17 @@ impl Drop for Mirror {
 }
 
 #[test]
+fn a_check_names_an_archive_folder_that_is_missing() {
+    let cluster = Installed::make_with_options(&[US], &[]);
+    let archive = cluster.directory().join("archive");
+    cluster.set(US, "audit", &format!("archive_to = '{}'", text(&archive)));
+    assert!(check(&cluster).stderr.contains("audit.archive_to: the folder"));
+
+    std::fs::create_dir(archive).unwrap();
+    assert!(!check(&cluster).stderr.contains("audit.archive_to"));
+}
+
+#[test]
 fn only_a_trial_and_no_backup_accept_risks_and_init_says_so() {
     let work = tempfile::tempdir().unwrap();
     let cases = [
@@ -257,8 +268,8 @@ async fn the_usual_mirror_does_not_make_up_for_an_emptied_archive() {
     let verify = ["audit", "verify", "--archive", text(&archive)];
     drop(cluster.cli(&verify).await.done());
 
-    let pieces = search::files(&archive).into_iter().filter(|file| file.extension().is_some_and(|it| it == "zst"));
-    pieces.for_each(|piece| std::fs::remove_file(piece).unwrap());
+    let segments = search::files(&archive).into_iter().filter(|file| file.extension().is_some_and(|it| it == "zst"));
+    segments.for_each(|segment| std::fs::remove_file(segment).unwrap());
     let emptied = cluster.cli(&verify).await;
     assert_eq!(emptied.code, 1, "{emptied:?}");
 }

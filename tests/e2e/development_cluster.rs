@@ -1,4 +1,4 @@
-//! `meridian dev`: start, end, errors, and the front door.
+//! `meridian dev`: start, end, errors, and the shared endpoint.
 
 use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, cli, keys, ports, refused};
 use std::net::TcpListener;
@@ -107,13 +107,15 @@ async fn no_process_remains_after_the_cluster() {
 }
 
 #[tokio::test]
-async fn the_front_door_forwards_by_signed_region_and_closes_the_connection_for_a_dead_one() {
+async fn the_shared_endpoint_forwards_by_signed_region_and_closes_the_connection_for_a_dead_one() {
     let cluster = Cluster::start();
     let key_id = keys::create(&cluster.kms(EU)).await;
     assert!(keys::state(&cluster.direct(EU), &key_id).await.is_some());
     assert!(keys::state(&cluster.kms(US), &key_id).await.is_none());
     let environment = cluster.cli(&["dev", "env"]).done().stdout;
-    for line in [&format!("export AWS_ENDPOINT_URL=http://{}", cluster.front_door()), "export AWS_REGION=us-east-1"] {
+    for line in
+        [&format!("export AWS_ENDPOINT_URL=http://{}", cluster.shared_endpoint()), "export AWS_REGION=us-east-1"]
+    {
         assert!(environment.lines().any(|found| found == line), "{environment}");
     }
     cluster.chaos(&["kill", AP]).await;

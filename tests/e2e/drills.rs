@@ -129,8 +129,8 @@ async fn a_broken_promise_ends_a_drill_with_exit_code_1() {
         ["drill", "region-loss", "--key", &key_id, "--from", US, "--to", AP, "--no-rotation", "--measure", "0s"];
     let answer = cluster.cli_async(&[&drill[..], &["--within", "1ms"]].concat()).await;
     assert_eq!(answer.code, 1, "{answer:?}");
-    let sentence = "broken promise: Another Region takes over within 1 ms. It took ";
-    assert_eq!(answer.stderr.matches("broken promise").count(), 1, "{answer:?}");
+    let sentence = "failed check: Another Region takes over within 1 ms. It took ";
+    assert_eq!(answer.stderr.matches("failed check").count(), 1, "{answer:?}");
     assert!(answer.stderr.contains(sentence), "{answer:?}");
     // The cluster is whole again all the same.
     drop(cluster.cli_async(&["status"]).await.done());
@@ -166,7 +166,10 @@ async fn a_rotation_and_a_lost_disk_are_practised() {
     assert!((records..records + 100).contains(&announced), "{records}: {answer:?}");
     let report = answer.json();
     let note = report["notes"][0].as_str().unwrap();
-    assert!(is_kept(&report) && note.starts_with("2 single-Region keys") && note.contains("2 of them"), "{report}");
+    assert!(
+        is_kept(&report) && note.ends_with("has its 2 single-Region keys as before, and decrypts with 2."),
+        "{report}"
+    );
     assert_eq!(keys::decrypt(&cluster.direct(AP), &ciphertext).await, b"single");
 }
 
@@ -215,7 +218,7 @@ async fn a_drill_on_an_installation_checks_everything_before_it_asks() {
     let report: Value = serde_json::from_str(&report).unwrap();
     assert!(report["regions"][1]["endpoint_checks"]["calls"].as_u64() > Some(0), "{report}");
     assert!(report["not_tried"][0]["promise"].as_str().unwrap().ends_with("through its AWS API"), "{report}");
-    assert!(!does(&cluster, ".", "drill verify done").contains("every promise"));
+    assert!(!does(&cluster, ".", "drill verify done").contains("every check"));
 
     let statement = |effect, action| json!({ "Effect": effect, "Principal": "*", "Action": action, "Resource": "*" });
     let policy = json!({ "Statement": [statement("Allow", "kms:*"), statement("Deny", "kms:RotateKeyOnDemand")] });

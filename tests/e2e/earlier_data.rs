@@ -157,7 +157,7 @@ async fn restore_level_6_after(mishap: impl AsyncFnOnce(&Cluster)) {
 /// which it does within a second after the migration.
 pub(crate) async fn restore_without_position(cluster: &Cluster, source: &str, identity: &str) {
     let restored = cluster.cli_async(&["restore", source, "--identity", identity, "--to", US, "--yes"]).await;
-    let waits = restored.stderr.contains("the folder is restored, but us-east-1 is still incomplete");
+    let waits = restored.stderr.contains("the backup is restored, but us-east-1 is still incomplete");
     assert!(restored.code == 0 || waits, "{restored:?}");
     drop(cluster.cli_async(&["region", "stop-waiting", US, "--yes"]).await.done());
 }

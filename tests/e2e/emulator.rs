@@ -26,7 +26,7 @@ fn openssl(line: &str) -> String {
 }
 
 async fn control(cluster: &Cluster, action: &str, body: &Value) -> u16 {
-    let address = cluster.front_door();
+    let address = cluster.shared_endpoint();
     let headers = [("host", address.as_str()), ("content-type", "application/json")];
     let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     let line = format!("POST /_meridian/{action} HTTP/1.1");
@@ -122,7 +122,7 @@ async fn an_installation_takes_neither_chosen_material_nor_the_credentials_of_em
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn faults_begin_and_end_by_http_and_a_reset_ends_all() {
     let cluster = Cluster::start();
-    assert_eq!(http1::get(&cluster.front_door(), "/readyz").await.status, 200);
+    assert_eq!(http1::get(&cluster.shared_endpoint(), "/readyz").await.status, 200);
     let list = |region| cluster.kms(region).list_keys().send();
 
     let failure = json!({ "fault": "fail", "region": EU, "error": "InvalidMarkerException" });
@@ -152,7 +152,7 @@ async fn tls_meets_a_policy_that_demands_it_also_through_the_agent_and_at_anothe
     assert!(with_seed("keys.toml", &seed, &[]).0.printed().contains("Add --tls"));
 
     let (cluster, _files) = with_seed("keys.toml", &seed, &["--tls", "--agent", "--listen", "0.0.0.0"]);
-    let (address, authority) = (cluster.front_door(), cluster.data_dir().join("ca/ca.pem"));
+    let (address, authority) = (cluster.shared_endpoint(), cluster.data_dir().join("ca/ca.pem"));
     let body = json!({ "KeyId": MRK, "Plaintext": "eA==" }).to_string();
     let request = RawRequest::signed(&address, &Signer::administrator(US), "Encrypt", &body);
     assert_eq!(request.send_tls(&address, &authority).await.status, 200);

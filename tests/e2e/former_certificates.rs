@@ -65,8 +65,14 @@ async fn a_lost_machine_loses_every_certificate_and_stops_when_it_returns() {
 
     let identity = Identity::named(&used, "node");
     let channel = connect(&cluster.grpc(US), US, &cluster.authority(), Some(&identity)).await.unwrap();
-    let as_new_node = PeerClient::new(channel).probe(ProbeRequest { node_id: 4, ..ProbeRequest::default() }).await;
+    let mut peer = PeerClient::new(channel);
+    let as_new_node = peer.probe(ProbeRequest { node_id: 4, ..ProbeRequest::default() }).await;
     assert!(as_new_node.unwrap_err().message().ends_with("is revoked"));
+
+    let mut as_former_node = tonic::Request::new(ProbeRequest { node_id: 2, ..ProbeRequest::default() });
+    as_former_node.metadata_mut().insert("meridian-founding", "empty".parse().unwrap());
+    let notice = peer.probe(as_former_node).await.unwrap().into_inner();
+    assert!(notice.format_level >= 12, "a former node must not take its peers for outdated ones: {notice:?}");
 
     copy_certificate(&used, &cluster.directory().join(EU));
     cluster.start_without_waiting(EU);

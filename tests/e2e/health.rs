@@ -1,4 +1,4 @@
-//! `meridian status` ends with 0 only with evidence: one founding, every known change, and one writer of the folder.
+//! `meridian status` ends with 0 only with evidence: one bootstrap, every known change, and one writer of the folder.
 
 use crate::backup_folder::{folder_becomes, grant, grants, start, status};
 use crate::self_restore::{UNKNOWN, copy, error_for, lose_disk, put_back, started};
@@ -102,7 +102,7 @@ async fn a_change_that_missed_the_folder_is_known_until_an_operator_accepts_its_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_empty_node_founds_no_cluster_beside_its_folder_until_an_operator_restores_it() {
+async fn an_empty_node_bootstraps_no_cluster_beside_its_folder_until_an_operator_restores_it() {
     let folder = BackupFolder::create();
     let mut cluster = start(&[US], &folder, "self_restore = true\n").await;
     let us = cluster.kms(US);
@@ -120,7 +120,7 @@ async fn an_empty_node_founds_no_cluster_beside_its_folder_until_an_operator_res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn members_of_two_foundings_refuse_each_other() {
+async fn members_of_two_bootstraps_refuse_each_other() {
     let mut cluster = Installed::make(&REGIONS, &[]);
     cluster.serve_http();
     cluster.start_all().await;

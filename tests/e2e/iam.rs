@@ -69,7 +69,8 @@ async fn neither_an_upgrade_nor_a_restore_switches_the_api_on() {
     })
     .await;
     let restore = ["restore", &backup, "--identity", &private, "--to", US, "--new-cluster", "--yes"];
-    let restored = cluster.cli_async(&restore).await.done();
+    // The lost cluster's folder is still there.
+    let restored = cluster.cli_async(&restore).await.still_incomplete();
     assert!(restored.stdout.contains("IAM API (switched off in the backup)"), "{restored:?}");
     assert!(call(&cluster, &signer, "ListUsers").await.contains("switched off"));
     identity(&cluster, &["iam-api", "enable", "--yes"]).await;

@@ -11,7 +11,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use tonic::{Code, Status};
 
 const SEED: &[u8] = b"32 bytes that no log may contain";
-const PAGE: &str = include_str!("../../docs/kubernetes.md");
+const PAGE: &str = include_str!("../../docs/integrations.md");
 
 #[track_caller]
 fn fails<T: std::fmt::Debug>(outcome: Result<T, Status>, code: Code, text: &str) {
@@ -97,7 +97,7 @@ fn check_metrics(metrics: &str) {
     assert_eq!(
         served.map(|it| it.0).collect::<BTreeSet<_>>(),
         described.map(|it| it.0).collect(),
-        "docs/kubernetes.md"
+        "docs/integrations.md"
     );
 }
 

@@ -60,7 +60,7 @@ async fn a_late_region_follows_the_leader_returns_its_own_key_and_sets_lost_repl
     eventually("two replicas are set aside", || async { (set_aside(&cluster).await.len() == 2).then_some(()) }).await;
     assert_eq!(keys::state(&ap, &wanted).await, None);
     assert_eq!(ap.list_keys().send().await.unwrap().keys().len(), 2);
-    assert!(cluster.cli(&["status"]).await.stdout.contains("has set aside 2 multi-Region keys"));
+    assert!(cluster.cli(&["status"]).await.stdout.contains("has quarantined 2 multi-Region keys"));
 
     cluster.kill(AP);
     cluster.start_again(AP).await;

@@ -72,7 +72,7 @@ async fn an_older_copy_holds_its_dates_and_drops_destroyed_keys() {
         Some(cluster.cli(&["region", "held-dates", EU, "--output", "json"]).await).filter(|answer| answer.code == 0)
     });
     assert_eq!(held.await.json().as_array().unwrap().len(), 2);
-    assert!(cluster.cli(&["status"]).await.stdout.contains("holds 2 deletion or expiry dates"));
+    assert!(cluster.cli(&["status"]).await.stdout.contains("has suspended 2 deletions or expiries"));
     drop(
         cluster
             .cli(&["region", "held-dates", EU, "--key", unwanted.as_str().unwrap(), "--apply", "--yes"])

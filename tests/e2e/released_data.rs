@@ -11,6 +11,7 @@ use meridian_tests::http1::RawRequest;
 use meridian_tests::sigv4::Signer;
 use meridian_tests::{Cluster, ClusterOptions, EU, US, blob, cli, eventually, keys, refused};
 use serde_json::{Value, json};
+use std::path::Path;
 
 const VERSION_0_3: &str = "v5";
 const CONTEXT: [(&str, &str); 1] = [("made", "by the released version")];
@@ -220,7 +221,10 @@ async fn restores_from(name: &str, source: &str, identity: &str) {
     if name == VERSION_0_3 {
         restore_without_position(&released.cluster, source, &identity).await;
     } else {
-        released.does(&["restore", source, "--identity", &identity, "--to", US, "--yes"]).await;
+        let restored =
+            released.cluster.cli_async(&["restore", source, "--identity", &identity, "--to", US, "--yes"]).await;
+        // Each saved Region made changes after its backup file.
+        drop(if Path::new(source).is_dir() { restored.done() } else { restored.still_incomplete() });
     }
     released.check_everything().await;
 }

@@ -111,6 +111,8 @@ async fn a_file_that_cannot_be_used_changes_nothing_and_is_reported() {
     let table = cluster.cli(&["status"]).await.done().stdout;
     assert!(table.contains("us-east-1 cannot use a file, and keeps its former contents if it had any: "), "{table}");
     assert!(cluster.log(US).contains("a file could not be read again; its former contents stay in force"));
+    let metrics = meridian_tests::http1::get(&cluster.operations(US), "/metrics").await.body;
+    assert!(String::from_utf8(metrics).unwrap().contains("\nmeridian_reload_failed 1\n"));
 
     std::fs::write(file(principals), &good[0]).unwrap();
     drop(cluster.done(US, "GenerateRandom", &json!({ "NumberOfBytes": 8 })).await);

@@ -1,7 +1,7 @@
 //! Revocations outlast the loss of the whole cluster, for as long as their authority is trusted.
 
 use crate::backup_folder::start;
-use crate::operators::{does, is_refused};
+use crate::operators::{does, is_refused, run};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
 use meridian_tests::{US, eventually, keys};
@@ -45,7 +45,9 @@ async fn a_cluster_that_is_restored_in_place_refuses_the_revoked_certificates() 
         for operator in REVOKED {
             is_refused(&cluster, operator, restore, "Restore as another administrator");
         }
-        does(&cluster, "heir", restore);
+        // After a file, the Region still waits for the lost cluster's folder.
+        let (is_done, text) = run(&cluster, "heir", restore);
+        assert!(if *restore == of_file { text.contains("the backup is restored, but") } else { is_done }, "{text}");
 
         for _before_and_after_a_restart in 0..2 {
             for operator in REVOKED {

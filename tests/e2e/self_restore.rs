@@ -48,6 +48,16 @@ pub(crate) fn lose_disk(cluster: &mut Installed) {
     std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
 }
 
+/// Makes changes without a majority, and loses the disk. So only the folder knows of them, and the control log does not.
+async fn lose_disk_after_unreported<T>(cluster: &mut Installed, changes: impl AsyncFnOnce() -> T) -> T {
+    [EU, AP].into_iter().for_each(|region| cluster.kill(region));
+    let outcome = changes().await;
+    lose_disk(cluster);
+
+    [EU, AP].into_iter().for_each(|region| cluster.start_without_waiting(region));
+    outcome
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_disk_is_back_when_the_node_is_ready() {
     let folder = BackupFolder::create();
@@ -76,7 +86,7 @@ async fn a_lost_disk_is_back_when_the_node_is_ready() {
     }
     let shown = cluster.cli(&["status"]).await.stdout;
     assert!(shown.contains("has merged its backup folder") && shown.contains("keys restored: 2"), "{shown}");
-    assert!(shown.contains("holds 1 deletion") && !shown.contains("in backups only"), "{shown}");
+    assert!(shown.contains("has suspended 1 deletion") && !shown.contains("in backups only"), "{shown}");
     let records =
         cluster.cli(&["audit", "search", "--operation", "ReportRecovery", "--region", US, "--output", "json"]).await;
     assert!(records.stdout.contains("keys restored: 2"), "{records:?}");
@@ -143,8 +153,7 @@ async fn a_late_folder_is_awaited_and_a_copy_of_it_hides_nothing() {
     let (us, [nightly, real]) = (cluster.kms(US), ["nightly", "real"].map(|name| folder.path.with_file_name(name)));
     let early = keys::create(&us).await;
     copy(&folder.path, &nightly);
-    let late = keys::create(&us).await;
-    lose_disk(&mut cluster);
+    let late = lose_disk_after_unreported(&mut cluster, async || keys::create(&us).await).await;
     std::fs::rename(&folder.path, &real).unwrap();
 
     cluster.start_again(US).await;
@@ -308,7 +317,7 @@ async fn a_start_beside_an_empty_mount_point_holds_the_dates() {
         }
         cluster.start_again(US).await;
         let shown = cluster.cli(&["status"]).await.stdout;
-        assert_eq!(shown.contains("holds 1 deletion"), is_empty, "{shown}");
+        assert_eq!(shown.contains("has suspended 1 deletion"), is_empty, "{shown}");
     }
 }
 
@@ -357,15 +366,16 @@ async fn a_late_folder_returns_an_import_although_the_key_has_another_one() {
     let create = us.create_key().origin("EXTERNAL".into()).key_spec("HMAC_256".into());
     let key_id = create.key_usage("GENERATE_VERIFY_MAC".into()).send().await.unwrap().key_metadata.unwrap().key_id;
     copy(&folder.path, &nightly);
-    let first = import_mac_key(&us, &key_id, [1; 32]).await;
-    us.update_key_description().key_id(&key_id).description("late").send().await.unwrap();
-    lose_disk(&mut cluster);
+    let first = lose_disk_after_unreported(&mut cluster, async || {
+        let mac = import_mac_key(&us, &key_id, [1; 32]).await;
+        us.update_key_description().key_id(&key_id).description("late").send().await.unwrap();
+        mac
+    })
+    .await;
     std::fs::rename(&folder.path, &real).unwrap();
     std::fs::rename(&nightly, &folder.path).unwrap();
     cluster.start_again(US).await;
     folder_becomes(&cluster, "current").await;
-    // If the first import was reported before the kill, the Region waits for it, and refuses another one.
-    drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
     let second = import_mac_key(&us, &key_id, [2; 32]).await;
 
     cluster.kill(US);

@@ -7,7 +7,7 @@ use crate::health::finds;
 use crate::self_restore::{SELF_RESTORE, copy, lose_disk, put_back, started};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
+use meridian_tests::{AP, EU, REGIONS, US, eventually, http1, keys};
 
 pub(crate) async fn restart(cluster: &mut Installed) {
     assert!(cluster.stop(US).success());
@@ -190,6 +190,9 @@ async fn daily_backups_keep_the_last_file_from_before_each_return_to_a_snapshot(
                 cluster.cli(&["backup", US, "--to", directory, "--keep", "1", "--recipient", recipient]).await.done();
             assert_eq!(made.stderr.contains("has no record of its backup"), [3, 5].contains(&day), "{made:?}");
             std::fs::rename(daily.files("backup").pop().unwrap(), of_day(day)).unwrap();
+
+            let metrics = String::from_utf8(http1::get(&cluster.operations(US), "/metrics").await.body).unwrap();
+            assert_eq!(metrics.contains("meridian_backup_series_age_seconds -1"), day == 1, "day {day}");
         }
 
         cluster.kill(US);

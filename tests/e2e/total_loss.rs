@@ -89,7 +89,7 @@ async fn a_daily_file_does_not_hide_the_later_folder(way: Way) {
         let tested = test_restore(&folder.back_up(&cluster, US, "empty").await, &temp_dir(), &[]);
         assert!(tested.code == 1 && tested.stdout.contains("is partial"), "{tested:?}");
     }
-    drop(daily.restore(&cluster, &AS_NEW).await.done());
+    drop(daily.restore(&cluster, &AS_NEW).await.still_incomplete());
     assert!(finds(&cluster, "incomplete").await.contains("files of the lost cluster"));
     cluster.until_stale(US).await;
     assert_eq!(error_for(&cluster.kms(US), &key_id).await, "DependencyTimeoutException");
@@ -262,7 +262,7 @@ async fn a_later_folder_stops_the_replica_that_an_earlier_file_has_returned_unle
 
     let cluster = lose(lost, &[US, EU], &folder, Way::NewInstallation).await;
     drop(folder.restore(&cluster, &AS_NEW).await.done());
-    drop(before.restore(&cluster, &EU_AS_NEW).await.done());
+    drop(before.restore(&cluster, &EU_AS_NEW).await.still_incomplete());
     let returned = cluster.cli(&["keys", "describe", &left]).await.done().stdout;
     assert!(returned.lines().any(|line| line.starts_with(EU) && line.contains("Enabled")), "{returned}");
     assert_eq!(error_for(&cluster.kms(EU), &left).await, "DependencyTimeoutException");

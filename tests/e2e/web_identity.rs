@@ -47,7 +47,7 @@ async fn a_job_with_a_token_gets_a_role_without_a_stored_secret() {
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let token = ci.token(JOB, "sts.amazonaws.com", now);
-    for address in [cluster.api(EU), cluster.front_door()] {
+    for address in [cluster.api(EU), cluster.shared_endpoint()] {
         let answer = eventually("the role is known", || async {
             let answer = assume(&address, &token).await;
             (answer.status == 200).then_some(answer)

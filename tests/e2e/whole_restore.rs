@@ -57,6 +57,9 @@ async fn a_restore_test_uses_every_kind_of_key_and_leaves_nothing_behind() {
         |region| ["keys", "keys_used", "versions_used", "grants"].map(|name| of(region)[name].as_u64().unwrap());
     assert_eq!((counts(US), counts(EU)), ([5, 5, 6, 1], [1, 1, 2, 0]), "{report}");
     assert!(of(US)["shared"].to_string().contains("orders"), "{report}");
+    assert_eq!(report["regions_not_tested"], serde_json::json!([]));
+    let of_one = test_restore(&folder, temporary.path(), &["--to", US]).done();
+    assert!(of_one.stdout.contains("eu-west-1 is NOT tested"), "{of_one:?}");
     assert!(contents(&folder) == before, "the folder is unchanged");
 
     let changes = folder.files("changes").into_iter().rfind(|file| file.to_str().unwrap().contains(US)).unwrap();
@@ -132,7 +135,7 @@ async fn a_region_that_was_added_to_the_lost_cluster_is_awaited_too() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_whose_members_have_changed_is_founded_again_in_place() {
+async fn a_cluster_whose_members_have_changed_is_bootstrapped_again_in_place() {
     let folder = BackupFolder::create();
     let mut cluster = start(&REGIONS, &folder, "").await;
     let key_id = keys::create(&cluster.kms(EU)).await;

@@ -27,6 +27,15 @@ async fn a_check_of_a_cluster_prints_a_document_for_a_finding_and_none_for_an_er
     us.create_alias().alias_name("alias/only-here").target_key_id(&shared).send().await.unwrap();
     assert_eq!(finding(&run("keys diff"))[0]["differences"][0]["value"], "alias/only-here");
     is_error(&run("keys diff alias/unknown"));
+    let timer = format!("{folder}/timer");
+    drop(cluster.cli(&["operator", "create", "timer", "--permission", "backup", "--out", &timer]).done());
+    for command in ["keys diff", "keys list --unused-for 1d"] {
+        let line = format!("{command} --cluster {timer} --output json");
+        is_error(&cli::run(&Vec::from_iter(line.split(' '))));
+    }
+
+    let reversed = run("audit search --from 1h --to 2h");
+    assert!(reversed.code == 2 && reversed.stderr.contains("--from is after --to"), "{reversed:?}");
 
     keys::encrypt(&us, &keys::create(&us).await, b"x").await;
     eventually("the forecast has the use that stops", || async {

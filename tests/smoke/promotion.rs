@@ -74,6 +74,8 @@ async fn wrong_promotions_are_refused_with_the_reason() {
         assert_ne!(answer.code, 0, "{answer:?}");
         assert!(answer.stderr.contains(reason), "{reason}: {answer:?}");
     }
+    let repeated = promote(&key_id, US).await.stdout;
+    assert!(repeated.contains("Primary now") && !repeated.contains("Primary then"), "{repeated}");
     let unasked = cluster.cli(&["promote", &key_id, "--to", EU]);
     assert_eq!(unasked.code, 2, "there is no terminal to confirm on: {unasked:?}");
 

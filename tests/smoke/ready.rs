@@ -16,7 +16,7 @@ async fn audit_report(cluster: &Installed, region: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ready_node_has_settled_after_a_founding_and_after_a_lost_disk() {
+async fn a_ready_node_has_settled_after_a_bootstrap_and_after_a_lost_disk() {
     let folder = BackupFolder::create();
     let mut cluster = Installed::make(&REGIONS, &[]);
     REGIONS.iter().for_each(|region| cluster.configure(region, &(folder.section() + "self_restore = true\n")));

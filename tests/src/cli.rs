@@ -30,6 +30,14 @@ impl Answer {
         self
     }
 
+    /// Asserts that a restore succeeded, but left its Region incomplete.
+    #[must_use]
+    pub fn still_incomplete(self) -> Self {
+        let is_reported = self.stderr.contains("the backup is restored, but");
+        assert!(self.code == 1 && is_reported, "the Region is not reported as incomplete: {self:?}");
+        self
+    }
+
     /// Parses standard output as JSON.
     #[must_use]
     pub fn json(&self) -> Value {

@@ -204,9 +204,9 @@ impl Cluster {
         std::fs::read_to_string(self.region_dir(region).join("node.log")).unwrap_or_default()
     }
 
-    /// Returns `ip:port` of the front door.
+    /// Returns `ip:port` of the shared endpoint.
     #[must_use]
-    pub fn front_door(&self) -> String {
+    pub fn shared_endpoint(&self) -> String {
         format!("127.0.0.1:{}", self.base)
     }
 
@@ -218,7 +218,7 @@ impl Cluster {
 
     /// Returns `ip:port` of a Region for clients, where `meridian dev` injects their faults.
     #[must_use]
-    pub fn door(&self, region: &str) -> String {
+    pub fn proxy(&self, region: &str) -> String {
         self.address(region, 10)
     }
 
@@ -240,10 +240,10 @@ impl Cluster {
         format!("127.0.0.1:{}", self.base + offset + index + 1)
     }
 
-    /// Creates a client of a Region that uses the front door.
+    /// Creates a client of a Region that uses the shared endpoint.
     #[must_use]
     pub fn kms(&self, region: &str) -> Kms {
-        aws::client(&format!("http://{}", self.front_door()), region)
+        aws::client(&format!("http://{}", self.shared_endpoint()), region)
     }
 
     /// Creates a client of a Region's own endpoint.

@@ -10,7 +10,7 @@ pub(crate) const ALIASES_MAX: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Alias {
     /// The Region that the request is signed for.
-    pub(crate) home: RegionName,
+    pub(crate) local: RegionName,
     pub(crate) name: AliasName,
     /// Absent for the caller's own account, which a request does not name.
     pub(crate) account: Option<AccountId>,
@@ -21,17 +21,17 @@ pub(crate) struct Alias {
 pub(crate) struct Sighting<'a> {
     /// The key that it has used.
     pub(crate) used: &'a KeyArn,
-    /// Whether home holds that key, if that is known.
-    pub(crate) is_held_at_home: Option<bool>,
-    /// Whether home is failing, so that it cannot confirm its own alias.
-    pub(crate) is_home_away: bool,
+    /// Whether the local Region holds that key, if that is known.
+    pub(crate) is_held_locally: Option<bool>,
+    /// Whether the local Region is failing, so that it cannot confirm its own alias.
+    pub(crate) is_local_away: bool,
 }
 
 /// Why a [`Sighting`] does not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mismatch {
     OtherKey,
-    /// It would count if home held the key.
+    /// It would count if the local Region held the key.
     Unverified,
     /// The agent may have seen the alias, and had no room for it.
     NoRoom,
@@ -42,7 +42,7 @@ struct Seen {
     /// Absent if only a change of the alias was seen. The entry then counts for every account.
     account: Option<AccountId>,
     key: KeyId,
-    /// The Regions whose alias has agreed with home's, each with its present key.
+    /// The Regions whose alias has agreed with the local Region's, each with its present key.
     followers: BTreeMap<RegionName, KeyId>,
 }
 
@@ -62,20 +62,20 @@ pub(crate) struct Aliases {
 impl Aliases {
     /// Returns the keys that an alias may mean: one for each account in which it was seen.
     pub(crate) fn keys(&self, alias: &Alias) -> Vec<KeyId> {
-        let seen = self.seen.get(&(alias.home.clone(), alias.name.clone())).into_iter().flatten();
+        let seen = self.seen.get(&(alias.local.clone(), alias.name.clone())).into_iter().flatten();
         seen.filter(|seen| seen.may_be_of(alias.account)).map(|seen| seen.key).collect()
     }
 
     /// Returns the key of an alias, if it was seen in the very account that `alias` names.
     pub(crate) fn key_in_account(&self, alias: &Alias) -> Option<KeyId> {
         let account = alias.account?;
-        let all = self.seen.get(&(alias.home.clone(), alias.name.clone()))?;
+        let all = self.seen.get(&(alias.local.clone(), alias.name.clone()))?;
         Some(all.iter().find(|seen| seen.account == Some(account))?.key)
     }
 
-    /// Records the key of an alias at home. Returns whether it was another one before.
+    /// Records the key of an alias in the local Region. Returns whether it was another one before.
     pub(crate) fn record(&mut self, alias: &Alias, account: Option<AccountId>, key: KeyId) -> bool {
-        let name = (alias.home.clone(), alias.name.clone());
+        let name = (alias.local.clone(), alias.name.clone());
         if self.seen.len() >= ALIASES_MAX && !self.seen.contains_key(&name) {
             self.has_overflowed = true;
             return false;
@@ -92,23 +92,24 @@ impl Aliases {
 
     /// Checks the key that another Region has used for an alias, and records it.
     ///
-    /// The key that home has last used counts. Another key must be held by home. It counts if the alias is new to the
-    /// agent, or if the alias has moved there in every Region that agreed with home.
+    /// The key that the local Region has last used counts. Another key must be held by the local Region. It counts if
+    /// the alias is new to the agent, or if the alias has moved there in every Region that agreed with the local
+    /// Region.
     pub(crate) fn admit(&mut self, alias: &Alias, sighting: Sighting<'_>) -> Result<(), Mismatch> {
         let KeyArn { region, account, key_id, .. } = sighting.used;
-        let held_at_home = match sighting.is_held_at_home {
+        let held_locally = match sighting.is_held_locally {
             _ if !key_id.is_multi_region() => Err(Mismatch::OtherKey),
             Some(true) => Ok(()),
             Some(false) => Err(Mismatch::OtherKey),
             None => Err(Mismatch::Unverified),
         };
 
-        let mut all = self.seen.get_mut(&(alias.home.clone(), alias.name.clone())).into_iter().flatten();
+        let mut all = self.seen.get_mut(&(alias.local.clone(), alias.name.clone())).into_iter().flatten();
         let Some(seen) = all.find(|seen| seen.may_be_of(Some(*account))) else {
             if self.has_overflowed {
                 return Err(Mismatch::NoRoom);
             }
-            held_at_home?;
+            held_locally?;
             self.record(alias, Some(*account), *key_id);
             return Ok(());
         };
@@ -117,11 +118,11 @@ impl Aliases {
         }
 
         seen.followers.insert(region.clone(), *key_id);
-        if seen.key == *key_id && sighting.is_held_at_home != Some(false) {
+        if seen.key == *key_id && sighting.is_held_locally != Some(false) {
             return Ok(());
         }
-        let has_moved_everywhere = sighting.is_home_away && seen.followers.values().all(|theirs| theirs == key_id);
-        if has_moved_everywhere { held_at_home } else { Err(Mismatch::OtherKey) }
+        let has_moved_everywhere = sighting.is_local_away && seen.followers.values().all(|theirs| theirs == key_id);
+        if has_moved_everywhere { held_locally } else { Err(Mismatch::OtherKey) }
     }
 }
 
@@ -135,7 +136,7 @@ mod tests {
 
     fn alias(name: &str) -> Alias {
         let name = AliasName::parse(&format!("alias/{name}")).unwrap();
-        Alias { home: RegionName::parse("us-east-1").unwrap(), name, account: None }
+        Alias { local: RegionName::parse("us-east-1").unwrap(), name, account: None }
     }
 
     fn key(region: &str, number: u8) -> KeyArn {
@@ -148,14 +149,14 @@ mod tests {
     }
 
     fn during_outage(used: &KeyArn) -> Sighting<'_> {
-        Sighting { used, is_held_at_home: Some(true), is_home_away: true }
+        Sighting { used, is_held_locally: Some(true), is_local_away: true }
     }
 
     #[test]
-    fn a_new_alias_needs_a_key_that_home_holds_and_then_keeps_it() {
+    fn a_new_alias_needs_a_key_that_the_local_region_holds_and_then_keeps_it() {
         let mut aliases = Aliases::default();
-        let mut admit = |used: KeyArn, is_held_at_home| {
-            aliases.admit(&alias("app"), Sighting { is_held_at_home, ..during_outage(&used) })
+        let mut admit = |used: KeyArn, is_held_locally| {
+            aliases.admit(&alias("app"), Sighting { is_held_locally, ..during_outage(&used) })
         };
 
         assert_eq!(
@@ -174,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alias_that_has_moved_in_every_region_fails_over_until_home_contradicts() {
+    fn an_alias_that_has_moved_in_every_region_fails_over_until_the_local_region_contradicts() {
         let mut aliases = Aliases::default();
         let app = alias("app");
         aliases.record(&app, None, key(EU, 1).key_id);
@@ -187,11 +188,11 @@ mod tests {
         assert_eq!(aliases.admit(&app, during_outage(&key(AP, 2))), Ok(()));
         assert_eq!(aliases.admit(&app, during_outage(&moved)), Ok(()));
         assert_eq!(
-            aliases.admit(&app, Sighting { is_home_away: false, ..during_outage(&moved) }),
+            aliases.admit(&app, Sighting { is_local_away: false, ..during_outage(&moved) }),
             Err(Mismatch::OtherKey)
         );
         assert_eq!(
-            aliases.admit(&app, Sighting { is_held_at_home: Some(false), ..during_outage(&moved) }),
+            aliases.admit(&app, Sighting { is_held_locally: Some(false), ..during_outage(&moved) }),
             Err(Mismatch::OtherKey)
         );
 

@@ -138,14 +138,14 @@ fn key_arn(text: &str) -> Option<KeyArn> {
     if let Ok(KeyRef::Arn(arn)) = KeyRef::parse(text) { Some(arn) } else { None }
 }
 
-/// Returns the body of a success with the ARNs that the keys have in `home`.
-pub(crate) fn translated(body: &[u8], home: &RegionName) -> Result<Bytes, String> {
+/// Returns the body of a success with the ARNs that the keys have in `local`.
+pub(crate) fn translated(body: &[u8], local: &RegionName) -> Result<Bytes, String> {
     let mut members: Map<String, Value> = serde_json::from_slice(body).map_err(|_invalid| "the answer is not JSON")?;
     let translate = |member: Option<&mut Value>| {
         if let Some(member) = member
             && let Some(arn) = member.as_str().and_then(key_arn)
         {
-            *member = KeyArn { region: home.clone(), ..arn }.to_string().into();
+            *member = KeyArn { region: local.clone(), ..arn }.to_string().into();
         }
     };
     translate(members.get_mut("KeyId"));
@@ -153,11 +153,12 @@ pub(crate) fn translated(body: &[u8], home: &RegionName) -> Result<Bytes, String
     if let Some(metadata) = members.get_mut("KeyMetadata") {
         translate(metadata.get_mut("Arn"));
         if let Some(Value::Object(set)) = metadata.get_mut("MultiRegionConfiguration") {
-            let is_home = |key: &Value| key["Region"] == home.as_str();
-            let is_primary = set.get("PrimaryKey").is_some_and(is_home);
-            if !is_primary && !set.get("ReplicaKeys").and_then(Value::as_array).is_some_and(|it| it.iter().any(is_home))
+            let is_local = |key: &Value| key["Region"] == local.as_str();
+            let is_primary = set.get("PrimaryKey").is_some_and(is_local);
+            if !is_primary
+                && !set.get("ReplicaKeys").and_then(Value::as_array).is_some_and(|it| it.iter().any(is_local))
             {
-                return Err(format!("its key has no replica in {home}"));
+                return Err(format!("its key has no replica in {local}"));
             }
             set.insert("MultiRegionKeyType".to_owned(), if is_primary { "PRIMARY" } else { "REPLICA" }.into());
         }

@@ -193,15 +193,15 @@ impl Call {
     }
 
     /// Returns why a key keeps the call in its own Region, if one does.
-    pub(crate) fn bound_by_key(&self, home: &RegionName, aliases: &Aliases) -> Option<Cause> {
+    pub(crate) fn bound_by_key(&self, local: &RegionName, aliases: &Aliases) -> Option<Cause> {
         self.keys.iter().find_map(|named| match &named.key {
             None => Some(Cause::NotRepeatable("it names no valid key".to_owned())),
             // Its own Region refuses such an ARN, so no other Region may serve it.
-            Some(KeyRef::Arn(KeyArn { region, .. }) | KeyRef::AliasArn(AliasArn { region, .. })) if region != home => {
+            Some(KeyRef::Arn(KeyArn { region, .. }) | KeyRef::AliasArn(AliasArn { region, .. })) if region != local => {
                 Some(Cause::NotRepeatable(format!("it has an ARN of {region}")))
             }
-            Some(_) if named.key_id(home, aliases)?.is_multi_region() => None,
-            Some(_) => Some(Cause::NoReplica { key: named.name(), home: home.to_string(), is_multi_region: false }),
+            Some(_) if named.key_id(local, aliases)?.is_multi_region() => None,
+            Some(_) => Some(Cause::NoReplica { key: named.name(), local: local.to_string(), is_multi_region: false }),
         })
     }
 
@@ -254,21 +254,21 @@ impl Named {
         }
     }
 
-    /// Returns the key at home, unless the request has an alias that is new or was seen in several accounts.
-    pub(crate) fn key_id(&self, home: &RegionName, aliases: &Aliases) -> Option<KeyId> {
+    /// Returns the key in the local Region, unless the request has an alias that is new or was seen in several accounts.
+    pub(crate) fn key_id(&self, local: &RegionName, aliases: &Aliases) -> Option<KeyId> {
         if let KeyRef::Id(key_id) | KeyRef::Arn(KeyArn { key_id, .. }) = self.key.as_ref()? {
             return Some(*key_id);
         }
-        if let [key_id] = aliases.keys(&self.alias(home)?)[..] { Some(key_id) } else { None }
+        if let [key_id] = aliases.keys(&self.alias(local)?)[..] { Some(key_id) } else { None }
     }
 
-    pub(crate) fn alias(&self, home: &RegionName) -> Option<Alias> {
+    pub(crate) fn alias(&self, local: &RegionName) -> Option<Alias> {
         let (name, account) = match self.key.as_ref()? {
             KeyRef::Alias(name) => (name, None),
             KeyRef::AliasArn(arn) => (&arn.name, Some(arn.account)),
             KeyRef::Id(_) | KeyRef::Arn(_) => return None,
         };
-        Some(Alias { home: home.clone(), name: name.clone(), account })
+        Some(Alias { local: local.clone(), name: name.clone(), account })
     }
 }
 

@@ -5,7 +5,7 @@ use crate::call::{Call, Named};
 use crate::refusals::{Refusals, Scopes};
 use crate::rehearsal::Rehearsal;
 use crate::work::Work;
-use kms_failover::{Cause, Use};
+use kms_failover::{Cause, KeyUse};
 use kms_service::KeyRegions;
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeMap;
@@ -16,23 +16,23 @@ const KEYS_MAX: usize = 2048;
 /// A call with its caller.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Subject<'a> {
-    home: usize,
-    home_name: &'a RegionName,
+    local: usize,
+    local_name: &'a RegionName,
     access_key: &'a str,
-    usage: &'a Use,
+    usage: &'a KeyUse,
     call: &'a Call,
 }
 
 impl<'a> From<&'a Work> for Subject<'a> {
     fn from(work: &'a Work) -> Self {
-        let Work { home, home_name, usage, call, .. } = work;
-        Self { home: *home, home_name, access_key: work.access_key(), usage, call }
+        let Work { local, local_name, usage, call, .. } = work;
+        Self { local: *local, local_name, access_key: work.access_key(), usage, call }
     }
 }
 
 impl<'a> From<&'a Rehearsal> for Subject<'a> {
-    fn from(Rehearsal { home, home_name, access_key, usage, call, .. }: &'a Rehearsal) -> Self {
-        Self { home: *home, home_name, access_key, usage, call }
+    fn from(Rehearsal { local, local_name, access_key, usage, call, .. }: &'a Rehearsal) -> Self {
+        Self { local: *local, local_name, access_key, usage, call }
     }
 }
 
@@ -55,30 +55,30 @@ impl Knowledge {
         self.keys.get(key_id)
     }
 
-    pub(crate) fn scopes(&self, Subject { home, home_name, access_key, usage, call }: Subject<'_>) -> Scopes {
+    pub(crate) fn scopes(&self, Subject { local, local_name, access_key, usage, call }: Subject<'_>) -> Scopes {
         let name = |named: &Named| {
-            named.key_id(home_name, &self.aliases).or(named.of_blob).map_or_else(|| named.name(), |id| id.to_string())
+            named.key_id(local_name, &self.aliases).or(named.of_blob).map_or_else(|| named.name(), |id| id.to_string())
         };
         let keys: Vec<String> = call.keys.iter().map(name).chain(call.role.clone()).collect();
-        Scopes::new(home, access_key, usage, &keys, call.variant)
+        Scopes::new(local, access_key, usage, &keys, call.variant)
     }
 
-    /// Returns why a call stays at home, whatever the other Regions would answer.
+    /// Returns why a call stays in the local Region, whatever the other Regions would answer.
     pub(crate) fn obstacle(&self, subject: Subject<'_>) -> Option<Cause> {
-        subject.call.bound_by_key(subject.home_name, &self.aliases).or_else(|| {
+        subject.call.bound_by_key(subject.local_name, &self.aliases).or_else(|| {
             let code = self.refusals.find(&self.scopes(subject))?;
-            Some(Cause::RefusedAtHome { home: subject.home_name.to_string(), code: code.to_owned() })
+            Some(Cause::RefusedLocally { local: subject.local_name.to_string(), code: code.to_owned() })
         })
     }
 
     /// Returns the cause if a Region is known to lack a key of a call.
-    pub(crate) fn lack(&self, Subject { home_name, call, .. }: Subject<'_>, region: &RegionName) -> Option<Cause> {
+    pub(crate) fn lack(&self, Subject { local_name, call, .. }: Subject<'_>, region: &RegionName) -> Option<Cause> {
         call.keys.iter().find_map(|named| {
-            let holders = &self.keys.get(&named.key_id(home_name, &self.aliases)?)?.regions;
+            let holders = &self.keys.get(&named.key_id(local_name, &self.aliases)?)?.regions;
             if holders.contains(region) {
                 None
-            } else if holders.iter().eq([home_name]) {
-                Some(Cause::NoReplica { key: named.name(), home: home_name.to_string(), is_multi_region: true })
+            } else if holders.iter().eq([local_name]) {
+                Some(Cause::NoReplica { key: named.name(), local: local_name.to_string(), is_multi_region: true })
             } else {
                 Some(Cause::NotInRegion { key: named.name(), region: region.to_string() })
             }

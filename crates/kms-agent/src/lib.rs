@@ -7,6 +7,7 @@ mod cli_cache;
 mod connections;
 mod credentials;
 mod health;
+mod key_uses;
 mod keychain;
 mod knowledge;
 mod metrics;
@@ -19,12 +20,11 @@ mod rules;
 mod server;
 mod settings;
 mod status;
-mod uses;
 mod work;
 
 pub use server::OWN_SERVICES;
 pub use settings::{AccessKey, Endpoint, OwnProfile, Sources};
-pub use status::{STATUS_PATH, Status, UseStatus};
+pub use status::{KeyUseStatus, STATUS_PATH, Status};
 
 use futures::FutureExt as _;
 use futures::future::join_all;

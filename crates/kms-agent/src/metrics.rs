@@ -1,4 +1,4 @@
-//! The agent's metrics. docs/applications.md describes them.
+//! The agent's metrics. docs/agent.md describes them.
 #![expect(clippy::expect_used, reason = "names and labels are constants, and each family is registered once")]
 
 use crate::health::Condition;
@@ -30,7 +30,8 @@ impl Metrics {
         let usable = IntGaugeVec::new(opts("region_usable", "1 if the Region answers in time."), &["region"]);
         let sessions = IntGauge::with_opts(opts("sessions", "Sessions whose requests can fail over."));
         let uses = IntGauge::with_opts(opts("uses", "Uses of keys that the agent has seen."));
-        let without_failover = IntGauge::with_opts(opts("uses_without_failover", "Uses that cannot fail over."));
+        let without_failover =
+            IntGauge::with_opts(opts("uses_without_failover", "Uses of keys that cannot fail over."));
         let metrics = Self {
             registry: Registry::new(),
             requests: requests.expect(valid),

@@ -1,11 +1,11 @@
-//! What home has refused, and which other calls that concerns. No I/O and no clock.
+//! What the local Region has refused, and which other calls that concerns. No I/O and no clock.
 //!
 //! A key's state concerns every caller, and bad credentials concern every call. A denial may depend on the session, the
 //! alias or the encryption context, so the answer to the most similar call counts.
 
 use crate::answer::{Meaning, Reading};
 use crate::call::digest;
-use kms_failover::Use;
+use kms_failover::KeyUse;
 use std::collections::{HashMap, HashSet};
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 const REFUSED_MAX: usize = 28_000;
 /// Allowed calls and counts of denials in memory. Each of the two begins again when it is full.
 const RECENT_MAX: usize = 28_000;
-/// Different calls of one use that home must deny in a row, before its new calls count as denied too.
+/// Different calls of one use that the local Region must deny in a row, before its new calls count as denied too.
 const DENIALS_IN_A_ROW: u8 = 8;
 
 /// The digests under which the answer to a call is stored.
@@ -36,18 +36,18 @@ pub(crate) struct Scopes {
 
 impl Scopes {
     /// `keys` has the ID of each key of the use, or its alias if the ID is unknown.
-    pub(crate) fn new(home: usize, access_key: &str, usage: &Use, keys: &[String], variant: u64) -> Self {
+    pub(crate) fn new(local: usize, access_key: &str, usage: &KeyUse, keys: &[String], variant: u64) -> Self {
         let needs_state = !["DescribeKey", "GetPublicKey"].contains(&usage.operation);
         let of_state = |keys: &[String]| {
-            if needs_state { keys.iter().map(|key| digest((home, "key", key))).collect() } else { Vec::new() }
+            if needs_state { keys.iter().map(|key| digest((local, "key", key))).collect() } else { Vec::new() }
         };
-        let whole_use = digest((home, &usage.caller, usage.operation, keys));
+        let whole_use = digest((local, &usage.caller, usage.operation, keys));
         Self {
-            by_name: digest((home, &usage.caller, &usage.keys)),
-            credentials: digest((home, "credentials", access_key)),
+            by_name: digest((local, &usage.caller, &usage.keys)),
+            credentials: digest((local, "credentials", access_key)),
             keys: of_state(keys),
             names: of_state(&usage.keys),
-            exact: digest((home, access_key, usage.operation, &usage.keys, variant)),
+            exact: digest((local, access_key, usage.operation, &usage.keys, variant)),
             similar: digest((whole_use, variant)),
             whole_use,
         }
@@ -64,12 +64,12 @@ pub(crate) struct Refusals {
     refused: HashMap<u64, (Box<str>, Instant)>,
     allowed: HashSet<u64>,
     denials_in_a_row: HashMap<u64, u8>,
-    /// The code of a refusal that found no room. From then on, only calls that home has allowed fail over.
+    /// The code of a refusal that found no room. From then on, only calls that the local Region has allowed fail over.
     overflow: Option<Box<str>>,
 }
 
 impl Refusals {
-    /// Returns the error code with which home has refused such a call.
+    /// Returns the error code with which the local Region has refused such a call.
     pub(crate) fn find(&self, scopes: &Scopes) -> Option<&str> {
         let code = |scope| self.refused.get(&scope).map(|(code, _)| &**code);
         if let Some(code) = scopes.unconditional().find_map(code) {
@@ -83,7 +83,7 @@ impl Refusals {
         }
     }
 
-    /// Records home's answer to a call that was sent at `sent`.
+    /// Records the local Region's answer to a call that was sent at `sent`.
     pub(crate) fn learn(&mut self, scopes: &Scopes, reading: &Reading, sent: Instant, now: Instant) {
         let mut refused = vec![scopes.exact, scopes.similar];
         match (reading.meaning, &scopes.keys[..]) {
@@ -154,7 +154,7 @@ mod tests {
     use std::time::Duration;
 
     fn call(session: &str, operation: &'static str, context: u64) -> Scopes {
-        let usage = Use { caller: "role/app".to_owned(), keys: vec!["key".to_owned()], operation };
+        let usage = KeyUse { caller: "role/app".to_owned(), keys: vec!["key".to_owned()], operation };
         Scopes::new(0, session, &usage, &usage.keys, context)
     }
 
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disabled_key_stays_at_home_for_every_caller_until_home_uses_it_again() {
+    fn a_disabled_key_stays_locally_for_every_caller_until_the_local_region_uses_it_again() {
         let disabled = (decrypt(1), Meaning::KeyUnusable);
         let describe = call("first", "DescribeKey", 0);
         let refusals = after([disabled.clone(), (describe.clone(), Meaning::Allowed)]);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_denial_passes_to_the_next_session_but_not_to_one_that_home_has_served() {
+    fn a_denial_passes_to_the_next_session_but_not_to_one_that_the_local_region_has_served() {
         let refusals = after([(call("wider", "Decrypt", 1), Meaning::Allowed), (decrypt(1), Meaning::Denied)]);
         assert_eq!(refusals.find(&call("renewed", "Decrypt", 1)), Some("Denied"));
         assert_eq!(refusals.find(&call("wider", "Decrypt", 1)), None);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_withdrawn_permission_or_many_denials_keep_new_contexts_at_home() {
+    fn a_withdrawn_permission_or_many_denials_keep_new_contexts_locally() {
         let withdrawn =
             after([(decrypt(1), Meaning::Allowed), (decrypt(2), Meaning::Allowed), (decrypt(1), Meaning::Denied)]);
         assert_eq!([2, 99].map(|context| withdrawn.find(&decrypt(context))), [None, Some("Denied")]);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request};
 use kms_aws::{FAILOVER_CHECK, SignedRequest, SigningSecret};
-use kms_failover::Use;
+use kms_failover::KeyUse;
 use kms_types::{KmsOperation, RegionName};
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
@@ -44,9 +44,9 @@ const WHO_AM_I: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 pub(crate) struct Rehearsal {
     pub(crate) access_key: String,
     pub(crate) call: Call,
-    pub(crate) usage: Use,
-    pub(crate) home: usize,
-    pub(crate) home_name: RegionName,
+    pub(crate) usage: KeyUse,
+    pub(crate) local: usize,
+    pub(crate) local_name: RegionName,
     /// The session token, and the headers that a policy can test.
     headers: HeaderMap,
     body: Bytes,
@@ -70,8 +70,8 @@ impl Rehearsal {
             access_key: work.access_key().to_owned(),
             call: work.call.clone(),
             usage: work.usage.clone(),
-            home: work.home,
-            home_name: work.home_name.clone(),
+            local: work.local,
+            local_name: work.local_name.clone(),
             headers,
             body: work.call.operation.map_or_else(|| without_session(work), |operation| dry_run(operation, &work.body)),
         }
@@ -104,7 +104,7 @@ impl Rehearsal {
 
     /// Returns the request with the present date.
     pub(crate) fn begin(&self, secret: SigningSecret) -> Option<Work> {
-        let request = Request::post("/").header(FAILOVER_CHECK, self.home_name.as_str());
+        let request = Request::post("/").header(FAILOVER_CHECK, self.local_name.as_str());
         let (service, request) = match self.call.operation {
             Some(operation) => {
                 let request = request.header("x-amz-target", format!("TrentService.{}", operation.name()));
@@ -116,14 +116,14 @@ impl Rehearsal {
         head.headers.extend(self.headers.clone());
 
         Some(Work {
-            signed: Some(SignedRequest::begin(&mut head, &self.access_key, service, &self.home_name, crate::now())?),
+            signed: Some(SignedRequest::begin(&mut head, &self.access_key, service, &self.local_name, crate::now())?),
             head,
             body: self.body.clone(),
             call: self.call.clone(),
             usage: self.usage.clone(),
             secret: Ok(Some(secret)),
-            home: self.home,
-            home_name: self.home_name.clone(),
+            local: self.local,
+            local_name: self.local_name.clone(),
             deadline: Instant::now() + TIMEOUT,
             is_check: true,
             was_missing: false.into(),

@@ -1,4 +1,4 @@
-//! Answers the program's requests: finds the home of each, and takes the steps that [`crate::rules`] chooses.
+//! Answers the program's requests: finds the local Region of each, and takes the steps that [`crate::rules`] chooses.
 
 mod attempt;
 mod checks;
@@ -10,13 +10,13 @@ use crate::answer::{self, Answer};
 use crate::call::{Call, Kind, digest, session_terms};
 use crate::connections::Connections;
 use crate::health::Condition;
+use crate::key_uses::KeyUses;
 use crate::keychain::Keychain;
 use crate::knowledge::Knowledge;
 use crate::metrics::Metrics;
 use crate::region::Region;
 use crate::rules::{self, Attempt, Reply, Situation, Step};
 use crate::settings::{Authorities, Endpoint};
-use crate::uses::Uses;
 use crate::work::{self, SESSION_TOKEN, Work};
 use attempt::Outcome;
 use bytes::Bytes;
@@ -35,11 +35,11 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-/// Longest wait for home: as long as boto3 and the AWS CLI wait without the agent.
+/// Longest wait for the local Region: as long as boto3 and the AWS CLI wait without the agent.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a waiting call looks at the health of its Regions.
 const POLL: Duration = Duration::from_millis(20);
-/// Answered calls that still wait for home, to learn whether it refuses them.
+/// Answered calls that still wait for the local Region, to learn whether it refuses them.
 const STRAGGLERS_MAX: usize = 32;
 
 type Running = FuturesUnordered<BoxFuture<'static, (usize, Outcome)>>;
@@ -53,7 +53,7 @@ pub(crate) struct Relay {
     serving: Vec<AtomicUsize>,
     patience: Duration,
     /// Locked before `knowledge`.
-    uses: Mutex<Uses>,
+    uses: Mutex<KeyUses>,
     knowledge: Mutex<Knowledge>,
     stragglers: Arc<Semaphore>,
 }
@@ -87,7 +87,7 @@ impl Relay {
         let regions: Vec<Region> = endpoints.into_iter().zip(authorities.tls.clone()).map(region).collect();
         Self {
             serving: (0..regions.len()).map(AtomicUsize::new).collect(),
-            uses: Mutex::new(Uses::new(regions.len())),
+            uses: Mutex::new(KeyUses::new(regions.len())),
             regions,
             patience,
             keychain,
@@ -116,7 +116,7 @@ impl Relay {
             let caller = work.call.role.as_deref().unwrap_or(&work.usage.caller);
             self.keychain.credentials().learn(answer.body(), caller, terms, crate::now());
         }
-        self.metrics.count_request(if region == work.home { "own_region" } else { "failover" });
+        self.metrics.count_request(if region == work.local { "own_region" } else { "failover" });
         Ok(answer)
     }
 
@@ -124,8 +124,8 @@ impl Relay {
     async fn begin(&self, head: &Parts, body: Bytes) -> Result<Work, Unanswered> {
         let signed = SignedRequest::of(head);
         let mut call = Call::read(head, &body, signed.as_ref());
-        let home = self.home(&call, signed.as_ref())?;
-        let home_name = self.regions[home].name().clone();
+        let local = self.local(&call, signed.as_ref())?;
+        let local_name = self.regions[local].name().clone();
 
         let (caller, secret) = match &signed {
             Some(signed) if call.kind != Kind::WebIdentity => {
@@ -138,7 +138,7 @@ impl Relay {
                 let secret = match known {
                     _ if signed.is_presigned => Err(Cause::NotRepeatable("it is presigned".to_owned())),
                     None => Err(Cause::UnknownAccessKey { is_session: head.headers.contains_key(SESSION_TOKEN) }),
-                    Some(known) => match signed.verify(head, &body, &known.secret, &home_name, crate::now()) {
+                    Some(known) => match signed.verify(head, &body, &known.secret, &local_name, crate::now()) {
                         Ok(()) => Ok(Some(known.secret)),
                         Err(fault) => Err(Cause::NotRepeatable(format!("its signature is not valid ({fault})"))),
                     },
@@ -155,8 +155,8 @@ impl Relay {
             call,
             signed,
             secret,
-            home,
-            home_name,
+            local,
+            local_name,
             deadline: Instant::now() + CALL_TIMEOUT,
             is_check: false,
             was_missing: false.into(),
@@ -164,14 +164,14 @@ impl Relay {
     }
 
     /// Returns the position of the Region that a request is signed for.
-    fn home(&self, call: &Call, signed: Option<&SignedRequest>) -> Result<usize, Unanswered> {
+    fn local(&self, call: &Call, signed: Option<&SignedRequest>) -> Result<usize, Unanswered> {
         let listed = signed.and_then(|signed| self.regions.iter().position(|it| it.name().as_str() == signed.region));
         let is_global = |signed: &SignedRequest| {
             let partition = Partition::of_region(self.regions[0].name());
             ["iam", "sts"].contains(&signed.service.as_str()) && partition.is_global(&signed.region)
         };
         match (listed, signed) {
-            (Some(home), _) => Ok(home),
+            (Some(local), _) => Ok(local),
             _ if call.kind == Kind::WebIdentity => Ok(0),
             // A listed Region would forward the request to the unlisted one.
             (None, Some(signed)) if !is_global(signed) => Err(Unanswered::Unlisted(signed.region.clone())),
@@ -180,11 +180,12 @@ impl Relay {
         }
     }
 
-    fn order(&self, home: usize) -> Vec<usize> {
-        kms_failover::order(self.regions.len(), home, |region| !self.regions[region].is_avoided())
+    fn order(&self, local: usize) -> Vec<usize> {
+        kms_failover::order(self.regions.len(), local, |region| !self.regions[region].is_avoided())
     }
 
-    /// Returns why a call stays at home. Home may refuse a concurrent call at any time, so the result can change.
+    /// Returns why a call stays in the local Region. The local Region may refuse a concurrent call at any time, so the
+    /// result can change.
     fn obstacle(&self, work: &Work) -> Option<Cause> {
         if !work.call.is_portable() {
             return Some(Cause::NotRepeatable("the operation belongs to one Region".to_owned()));
@@ -194,8 +195,8 @@ impl Relay {
 
     /// Asks Regions until the rules choose an answer. Returns it with the position of its Region.
     async fn conduct(self: &Arc<Self>, work: &Arc<Work>) -> Result<(usize, Answer), Unanswered> {
-        let mut order = self.order(work.home);
-        order.sort_by_cached_key(|region| *region != work.home && self.lack(work, *region).is_some());
+        let mut order = self.order(work.local);
+        order.sort_by_cached_key(|region| *region != work.local && self.lack(work, *region).is_some());
         let mut progress: Vec<Progress> = self.regions.iter().map(|_| Progress::default()).collect();
         let mut running = Running::new();
 
@@ -204,7 +205,7 @@ impl Relay {
             let attempts: Vec<_> =
                 self.regions.iter().zip(&progress).map(|(region, it)| self.state(work, region, it)).collect();
             let situation =
-                Situation { home: work.home, order: &order, attempts: &attempts, may_fail_over: obstacle.is_none() };
+                Situation { local: work.local, order: &order, attempts: &attempts, may_fail_over: obstacle.is_none() };
             match rules::next_step(situation) {
                 Step::Ask(region) => {
                     progress[region].asked = Some(Instant::now());
@@ -228,19 +229,19 @@ impl Relay {
             }
         };
 
-        let at_home = &progress[work.home];
-        if at_home.asked.is_some() && at_home.outcome.is_none() {
+        let local_answer = &progress[work.local];
+        if local_answer.asked.is_some() && local_answer.outcome.is_none() {
             self.finish_in_background(running);
         }
-        self.record_use(work, at_home.outcome.as_ref().map(|outcome| outcome.reply));
+        self.record_use(work, local_answer.outcome.as_ref().map(|outcome| outcome.reply));
         if obstacle.is_none() {
-            self.log_change(work.home);
+            self.log_change(work.local);
         }
 
         let mut answer = progress[region].outcome.as_mut().and_then(|outcome| outcome.answer.take());
         if let (Step::Fail(_), Some(answer)) = (step, &mut answer) {
             answer::explain(answer, &self.explanation(&progress, obstacle.as_ref()));
-            if region != work.home {
+            if region != work.local {
                 // The code shows the cause, and the status makes every SDK retry.
                 *answer.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
             }
@@ -286,12 +287,12 @@ impl Relay {
     }
 
     /// Logs one line if the calls of a Region now begin in another one than before.
-    fn log_change(&self, home: usize) {
-        let first = self.order(home)[0];
+    fn log_change(&self, local: usize) {
+        let first = self.order(local)[0];
         if self.regions[first].is_avoided() {
             return;
         }
-        let before = self.serving[home].swap(first, Ordering::Relaxed);
+        let before = self.serving[local].swap(first, Ordering::Relaxed);
         if before != first {
             let [from, to] = [before, first].map(|region| &self.regions[region]);
             let cause = if from.is_avoided() { from.last_failure() } else { format!("{} is usable again", to.name()) };

@@ -17,7 +17,7 @@ pub(crate) async fn run(relay: &Relay, mut authorities: Authorities, mut signals
             Some(()) = signals.recv() => match read_all(relay) {
                 Ok(read) => {
                     authorities = read;
-                    tracing::info!("access keys and authorities were read again");
+                    tracing::info!("access keys and CAs were read again");
                 }
                 Err(error) => tracing::error!(error, "reload failed; the former settings stay"),
             },
@@ -25,10 +25,10 @@ pub(crate) async fn run(relay: &Relay, mut authorities: Authorities, mut signals
                 Ok(Some(read)) => {
                     relay.trust(&read);
                     authorities = read;
-                    tracing::info!("the authorities have changed, and were read again");
+                    tracing::info!("the CAs have changed, and were read again");
                 }
                 Ok(None) => {}
-                Err(error) => tracing::warn!(error, "the authorities cannot be read again; the former ones stay"),
+                Err(error) => tracing::warn!(error, "the CAs cannot be read again; the former ones stay"),
             },
         }
     }

@@ -1,10 +1,10 @@
 //! Decides which Region a call asks next, and whose answer the program gets. No I/O and no clock.
 //!
-//! *Home* is the Region that the program has signed its request for.
+//! The *local Region* is the Region that the program has signed its request for.
 //!
-//! 1. Home decides while it lives. Only another Region's success replaces its late answer or its error.
-//! 2. What home has refused does not fail over. No further Region is asked after any refusal.
-//! 3. What is encrypted elsewhere decrypts at home, so a success with another key does not count.
+//! 1. The local Region decides while it lives. Only another Region's success replaces its late answer or its error.
+//! 2. What the local Region has refused does not fail over. No further Region is asked after any refusal.
+//! 3. What is encrypted elsewhere decrypts in the local Region, so a success with another key does not count.
 
 #[cfg(test)]
 mod tests;
@@ -17,7 +17,7 @@ pub(crate) enum Reply {
     Refused,
     /// The request's own data is wrong, such as its ciphertext or its signature.
     Invalid,
-    /// Another Region than home lacks the key, or has used a key that home would not use.
+    /// A Region other than the local one lacks the key, or has used a key that the local Region would not use.
     OtherKey,
     /// The Region throttles or fails.
     Failed,
@@ -42,11 +42,11 @@ pub(crate) enum Attempt {
 /// Everything on which the next step of a call depends. Regions are named by their position in `attempts`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Situation<'a> {
-    pub(crate) home: usize,
+    pub(crate) local: usize,
     /// All Regions in order of preference.
     pub(crate) order: &'a [usize],
     pub(crate) attempts: &'a [Attempt],
-    /// False if home has refused such a call, or if no other Region could serve it.
+    /// False if the local Region has refused such a call, or if no other Region could serve it.
     pub(crate) may_fail_over: bool,
 }
 
@@ -56,20 +56,20 @@ pub(crate) enum Step {
     Wait,
     /// The program gets this Region's answer.
     Return(usize),
-    /// The program gets this Region's error in a form that its SDK retries, because home may serve the next attempt.
+    /// The program gets this Region's error in a form that its SDK retries, because the local Region may serve the next attempt.
     Fail(usize),
 }
 
 /// Returns the next step of a call.
-pub(crate) fn next_step(Situation { home, order, attempts, may_fail_over }: Situation<'_>) -> Step {
+pub(crate) fn next_step(Situation { local, order, attempts, may_fail_over }: Situation<'_>) -> Step {
     use Attempt::{Ended, Late, NotAsked, Silent, Waiting};
 
-    if matches!(attempts[home], Ended(Reply::Served | Reply::Refused | Reply::Invalid)) {
-        return Step::Return(home);
+    if matches!(attempts[local], Ended(Reply::Served | Reply::Refused | Reply::Invalid)) {
+        return Step::Return(local);
     }
 
-    let other = |state| order.iter().copied().find(|region| *region != home && attempts[*region] == state);
-    let is_home_dead = attempts[home] == Ended(Reply::Unreachable);
+    let other = |state| order.iter().copied().find(|region| *region != local && attempts[*region] == state);
+    let is_local_dead = attempts[local] == Ended(Reply::Unreachable);
     let refusing = other(Ended(Reply::Refused));
     let invalid = other(Ended(Reply::Invalid));
 
@@ -83,23 +83,23 @@ pub(crate) fn next_step(Situation { home, order, attempts, may_fail_over }: Situ
         if let Some(region) = order.iter().copied().find(|region| attempts[*region] == NotAsked) {
             return Step::Ask(region);
         }
-        // A silent Region must not delay the retry of a call that home may serve.
-        if other(Late).is_some() || is_home_dead && other(Silent).is_some() {
+        // A silent Region must not delay the retry of a call that the local Region may serve.
+        if other(Late).is_some() || is_local_dead && other(Silent).is_some() {
             return Step::Wait;
         }
     }
 
-    // Home has the same key, so it would find the same fault in the data.
+    // The local Region has the same key, so it would find the same fault in the data.
     if let Some(region) = invalid
         && may_fail_over
-        && matches!(attempts[home], Silent | Ended(Reply::Lost | Reply::Unreachable))
+        && matches!(attempts[local], Silent | Ended(Reply::Lost | Reply::Unreachable))
     {
         return Step::Return(region);
     }
-    match attempts[home] {
-        NotAsked => Step::Ask(home),
+    match attempts[local] {
+        NotAsked => Step::Ask(local),
         Waiting | Late | Silent => Step::Wait,
-        Ended(Reply::Unreachable) => Step::Fail(refusing.unwrap_or(home)),
-        Ended(_) => Step::Fail(home),
+        Ended(Reply::Unreachable) => Step::Fail(refusing.unwrap_or(local)),
+        Ended(_) => Step::Fail(local),
     }
 }

@@ -1,6 +1,6 @@
 //! Whether each use could fail over now, as `meridian agent status` shows it. No I/O and no clock.
 
-use crate::uses::Finding;
+use crate::key_uses::Finding;
 use kms_failover::Cause;
 use serde::{Deserialize, Serialize};
 
@@ -11,14 +11,14 @@ pub const STATUS_PATH: &str = "/status";
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct Status {
     /// Those that cannot fail over come first.
-    pub uses: Vec<UseStatus>,
+    pub uses: Vec<KeyUseStatus>,
     /// Whether the program has further uses, for which the agent had no room.
     pub is_truncated: bool,
 }
 
 /// One use, and where it would go.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct UseStatus {
+pub struct KeyUseStatus {
     /// The user or role, or else the profile or the access key ID.
     pub caller: String,
     /// The key as the program names it, or the role that it assumes.
@@ -26,7 +26,8 @@ pub struct UseStatus {
     /// The name of the operation.
     pub operation: String,
     /// The Region that the program signs for.
-    pub home: String,
+    #[serde(rename = "home")]
+    pub local: String,
     /// Its calls since the agent started.
     pub calls: u64,
     /// Whether only some of its encryption contexts or sessions are checked.
@@ -47,7 +48,7 @@ impl Status {
     }
 }
 
-/// What the loss of home would mean for a request.
+/// What the loss of the local Region would mean for a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Prospect {
     /// These Regions would serve it.
@@ -85,14 +86,15 @@ impl Prospect {
         }
     }
 
-    pub(crate) const fn is_refused_at_home(&self) -> bool {
-        matches!(self, Self::Stops(Cause::RefusedAtHome { .. }))
+    pub(crate) const fn is_refused_locally(&self) -> bool {
+        matches!(self, Self::Stops(Cause::RefusedLocally { .. }))
     }
 
-    /// Combines two requests of one use. One that home refuses does not count beside one that home allows.
+    /// Combines two requests of one use. One that the local Region refuses does not count beside one that the local
+    /// Region allows.
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
-            (refused, allowed) | (allowed, refused) if refused.is_refused_at_home() => allowed,
+            (refused, allowed) | (allowed, refused) if refused.is_refused_locally() => allowed,
             (Self::Queued, other) | (other, Self::Queued) => other,
             (Self::Stops(cause), _) | (_, Self::Stops(cause)) => Self::Stops(cause),
             (Self::Unchecked, _) | (_, Self::Unchecked) => Self::Unchecked,
@@ -122,11 +124,11 @@ mod tests {
     }
 
     #[test]
-    fn a_use_stops_if_one_request_does_that_home_allows() {
+    fn a_use_stops_if_one_request_does_that_the_local_region_allows() {
         let fine = || Prospect::FailsOver(vec![1]);
-        let at_home = || Prospect::Stops(Cause::RefusedAtHome { home: String::new(), code: String::new() });
+        let local_answer = || Prospect::Stops(Cause::RefusedLocally { local: String::new(), code: String::new() });
         assert_eq!(fine().and(Prospect::Stops(refusal())), Prospect::Stops(refusal()));
-        assert_eq!([fine().and(Prospect::Queued), at_home().and(Prospect::Queued)], [fine(), Prospect::Queued]);
-        assert_eq!([fine().and(at_home()), at_home().and(fine())], [fine(), fine()]);
+        assert_eq!([fine().and(Prospect::Queued), local_answer().and(Prospect::Queued)], [fine(), Prospect::Queued]);
+        assert_eq!([fine().and(local_answer()), local_answer().and(fine())], [fine(), fine()]);
     }
 }

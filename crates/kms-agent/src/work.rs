@@ -7,7 +7,7 @@ use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Request};
 use kms_aws::{CANNOT_SIGN, FAILOVER_FROM, KEY_REGIONS, SignedRequest, SigningSecret};
-use kms_failover::{Cause, Use};
+use kms_failover::{Cause, KeyUse};
 use kms_types::{KeyRef, RegionName};
 use std::sync::atomic::AtomicBool;
 use tokio::time::Instant;
@@ -19,13 +19,13 @@ pub(crate) struct Work {
     pub(crate) head: Parts,
     pub(crate) body: Bytes,
     pub(crate) call: Call,
-    pub(crate) usage: Use,
+    pub(crate) usage: KeyUse,
     pub(crate) signed: Option<SignedRequest>,
     /// The secret that has signed the request, or why the agent cannot sign it again. `None` without a signature.
     pub(crate) secret: Result<Option<SigningSecret>, Cause>,
     /// The position of the Region that it is signed for.
-    pub(crate) home: usize,
-    pub(crate) home_name: RegionName,
+    pub(crate) local: usize,
+    pub(crate) local_name: RegionName,
     pub(crate) deadline: Instant,
     /// Whether it is the agent's own request.
     pub(crate) is_check: bool,
@@ -34,9 +34,9 @@ pub(crate) struct Work {
 }
 
 /// Returns the use to which a call belongs.
-pub(crate) fn usage(call: &Call, caller: String) -> Use {
+pub(crate) fn usage(call: &Call, caller: String) -> KeyUse {
     let keys = call.keys.iter().map(Named::name).chain(call.role.clone()).collect();
-    Use { caller, keys, operation: call.name() }
+    KeyUse { caller, keys, operation: call.name() }
 }
 
 impl Work {
@@ -44,8 +44,9 @@ impl Work {
         self.signed.as_ref().map_or("", |signed| &signed.access_key)
     }
 
-    /// Returns the request for home. It gets the endpoint's host if the agent can sign it, because an ingress routes by that.
-    pub(crate) fn for_home(&self, endpoint: &Endpoint) -> Request<Bytes> {
+    /// Returns the request for the local Region. It gets the endpoint's host if the agent can sign it, because an
+    /// ingress routes by that.
+    pub(crate) fn for_local(&self, endpoint: &Endpoint) -> Request<Bytes> {
         let scope = self.signed.as_ref().map_or("", |signed| &signed.region);
         let addressed = self.addressed(endpoint, scope, self.head.clone(), self.body.clone());
         let mut request = addressed.unwrap_or_else(|| Request::from_parts(self.head.clone(), self.body.clone()));
@@ -53,11 +54,11 @@ impl Work {
         // The answer then shows without a check which Regions have the keys. An error also names the key of an alias,
         // whose state concerns all its names.
         if !self.call.keys.is_empty()
-            && let Ok(home) = HeaderValue::from_str(self.home_name.as_str())
+            && let Ok(local) = HeaderValue::from_str(self.local_name.as_str())
         {
-            request.headers_mut().entry(KEY_REGIONS).or_insert(home);
+            request.headers_mut().entry(KEY_REGIONS).or_insert(local);
         }
-        // Only the agent knows this, and a forecast reads it from home's record.
+        // Only the agent knows this, and a forecast reads it from the local Region's record.
         if self.secret.is_err() {
             request.headers_mut().entry(CANNOT_SIGN).or_insert(HeaderValue::from_static("true"));
         }
@@ -71,7 +72,7 @@ impl Work {
         head.headers.remove(TRANSFER_ENCODING);
         head.headers.insert(CONTENT_LENGTH, body.len().into());
         if !self.is_check {
-            head.headers.insert(FAILOVER_FROM, HeaderValue::from_str(self.home_name.as_str()).ok()?);
+            head.headers.insert(FAILOVER_FROM, HeaderValue::from_str(self.local_name.as_str()).ok()?);
         }
         self.addressed(endpoint, endpoint.region.as_str(), head, body.into())
     }

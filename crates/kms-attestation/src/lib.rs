@@ -3,7 +3,7 @@
 //!
 //! Verification is a pure function of the document, the trusted roots and the time. Only it creates an [`Attestation`],
 //! so every existing value was verified. The rules are those of AWS's "Nitro Enclaves Attestation Process"
-//! (`docs/attestation_process.md` of aws-nitro-enclaves-nsm-api); see `OVERVIEW.md`.
+//! (`attestation_process.md` in the documentation of aws-nitro-enclaves-nsm-api); see `OVERVIEW.md`.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 

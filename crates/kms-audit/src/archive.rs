@@ -1,8 +1,8 @@
-//! Pieces that were archived or have expired, and the signed notes that describe them. A Region signs each note, so that
-//! the rest of the log can be verified without those files. A missing piece without a note is a finding.
+//! Segments that were archived or have expired, and the signed notes that describe them. A Region signs each note, so that
+//! the rest of the log can be verified without those files. A missing segment without a note is a finding.
 
 use crate::chain::push_short;
-use crate::{Day, Head, LogName, Piece, RecordHash, Signature, Signer, SignerError, Verifier};
+use crate::{Day, Head, LogName, RecordHash, Segment, Signature, Signer, SignerError, Verifier};
 use kms_types::{RegionName, Timestamp};
 
 mod copying;
@@ -36,29 +36,29 @@ pub(crate) enum Keeper {
     Mirror,
 }
 
-/// Consecutive pieces of one day that were removed.
+/// Consecutive segments of one day that were removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArchivedDay {
     /// The day of the files.
     pub day: Day,
-    /// Which of its pieces.
-    pub pieces: ArchivedPieces,
+    /// Which of its segments.
+    pub segments: ArchivedSegments,
     /// Sequence of their first record.
     pub first: u64,
     /// The hash before their first record.
     pub previous: RecordHash,
     /// Their last record.
     pub last: Head,
-    /// The last change of the control log whose record is in these pieces or in earlier ones of the note, by its index;
+    /// The last change of the control log whose record is in these segments or in earlier ones of the note, by its index;
     /// zero for none.
     pub changes_to: u64,
     /// Number of findings in the files when they were removed.
     pub findings: u64,
 }
 
-/// A range of a day's pieces.
+/// A range of a day's segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ArchivedPieces {
+pub struct ArchivedSegments {
     /// The start of the first one.
     pub first: u64,
     /// The start of the last one.
@@ -67,7 +67,7 @@ pub struct ArchivedPieces {
     pub count: u64,
 }
 
-/// Pieces that were removed together.
+/// Segments that were removed together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveNote {
     /// The log.
@@ -91,22 +91,22 @@ pub struct SignedArchiveNote {
     pub signature: Signature,
 }
 
-impl ArchivedPieces {
-    /// The only piece that a day has below format level 10.
+impl ArchivedSegments {
+    /// The only segment that a day has below format level 10.
     pub const FIRST: Self = Self { first: 0, last: 0, count: 1 };
 }
 
 impl ArchivedDay {
-    /// Returns the oldest of the pieces.
+    /// Returns the oldest of the segments.
     #[must_use]
-    pub const fn first_piece(&self) -> Piece {
-        Piece { day: self.day, start: self.pieces.first }
+    pub const fn first_segment(&self) -> Segment {
+        Segment { day: self.day, start: self.segments.first }
     }
 
-    /// Returns the newest of the pieces.
+    /// Returns the newest of the segments.
     #[must_use]
-    pub const fn last_piece(&self) -> Piece {
-        Piece { day: self.day, start: self.pieces.last }
+    pub const fn last_segment(&self) -> Segment {
+        Segment { day: self.day, start: self.segments.last }
     }
 
     /// Returns the head before their first record.
@@ -115,9 +115,9 @@ impl ArchivedDay {
         Head { sequence: self.first.saturating_sub(1), hash: self.previous }
     }
 
-    /// Returns whether a piece is one of them.
-    pub(crate) fn has(&self, piece: Piece) -> bool {
-        (self.first_piece()..=self.last_piece()).contains(&piece)
+    /// Returns whether a segment is one of them.
+    pub(crate) fn has(&self, segment: Segment) -> bool {
+        (self.first_segment()..=self.last_segment()).contains(&segment)
     }
 
     pub(crate) fn is_continued_by(&self, next: &Self) -> bool {
@@ -126,13 +126,13 @@ impl ArchivedDay {
 }
 
 impl ArchiveNote {
-    /// Returns whether the pieces were deleted without a copy.
+    /// Returns whether the segments were deleted without a copy.
     #[must_use]
     pub const fn has_expired(&self) -> bool {
         self.place.is_empty()
     }
 
-    /// Returns the archive that the pieces were moved to, as the operator has named it; empty if they have expired.
+    /// Returns the archive that the segments were moved to, as the operator has named it; empty if they have expired.
     #[must_use]
     pub fn archive(&self) -> &str {
         layout::archive_of_place(&self.place, self.log.region())
@@ -147,7 +147,7 @@ impl ArchiveNote {
     fn fits_first_version(&self) -> bool {
         self.keeper() == Keeper::Region
             && !self.has_expired()
-            && self.days.iter().all(|day| day.pieces == ArchivedPieces::FIRST)
+            && self.days.iter().all(|day| day.segments == ArchivedSegments::FIRST)
     }
 
     /// Returns the canonical bytes that the Region signs.
@@ -166,7 +166,7 @@ impl ArchiveNote {
         for day in &self.days {
             push_short(&mut out, day.day.to_string().as_bytes());
             if !is_first_version {
-                let ArchivedPieces { first, last, count } = day.pieces;
+                let ArchivedSegments { first, last, count } = day.segments;
                 out.extend_from_slice([first, last, count].map(u64::to_be_bytes).as_flattened());
             }
             out.extend_from_slice(&day.first.to_be_bytes());

@@ -1,11 +1,11 @@
-//! The work on a closed piece: checks its chain, writes its summary, and compresses it. The compressed file replaces the
+//! The work on a closed segment: checks its chain, writes its summary, and compresses it. The compressed file replaces the
 //! plain one only after it was read back and compared.
 //!
 //! A crash leaves the plain file, the compressed one, or both. If there are both, readers use the plain file. A process
 //! that has the plain file open can continue to read it.
 
 use crate::log_files::content::{Codec, Content};
-use crate::log_files::{BLOCK, LogFiles, Piece, compressed_file, length, summary_file, zstandard};
+use crate::log_files::{BLOCK, LogFiles, Segment, compressed_file, length, summary_file, zstandard};
 use crate::summary::{Summary, SummaryFile, WrittenSummary};
 use crate::verify::Verification;
 use crate::{Evidence, Signature, Verifier, Volume, VolumeFile};
@@ -15,10 +15,10 @@ use std::ops::ControlFlow;
 
 /// Suffix of a file that is being written.
 pub(crate) const PART_SUFFIX: &str = ".part";
-/// Space that stays free for new records while a long piece is compressed, in bytes.
+/// Space that stays free for new records while a long segment is compressed, in bytes.
 const FREE_MIN: u64 = 64 * 1024 * 1024;
 
-/// Why a piece was not compressed or summarised. Its records are unchanged.
+/// Why a segment was not compressed or summarised. Its records are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotCompressed {
     /// The writer ends.
@@ -30,7 +30,7 @@ pub(crate) enum NotCompressed {
     /// The chain is unbroken, but another program has replaced or removed records. The file stays as it is too.
     #[error("the file does not have the records that were written into it")]
     Replaced,
-    /// The piece does not continue the chain of the previous one. The file stays as it is too.
+    /// The segment does not continue the chain of the previous one. The file stays as it is too.
     #[error("records are missing before the first one of the file")]
     AfterGap,
     /// The file system failed, or has too little space.
@@ -39,7 +39,7 @@ pub(crate) enum NotCompressed {
 }
 
 impl NotCompressed {
-    /// Returns whether the piece is damaged, so that another attempt would fail too.
+    /// Returns whether the segment is damaged, so that another attempt would fail too.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Stopped => false,
@@ -49,22 +49,22 @@ impl NotCompressed {
     }
 }
 
-/// A closed piece in the log's own directory.
+/// A closed segment in the log's own directory.
 #[derive(Clone, Copy)]
-pub(crate) struct ClosedPiece<'a> {
+pub(crate) struct ClosedSegment<'a> {
     pub(crate) files: &'a LogFiles,
-    pub(crate) piece: Piece,
-    /// The summary that this process has built while it wrote the piece. Without it the records are parsed.
+    pub(crate) segment: Segment,
+    /// The summary that this process has built while it wrote the segment. Without it the records are parsed.
     pub(crate) written: Option<&'a WrittenSummary>,
     /// Called repeatedly; the work stops soon after it returns `false`.
     pub(crate) continues: &'a dyn Fn() -> bool,
 }
 
-impl ClosedPiece<'_> {
-    /// Replaces the plain file by a compressed one. The piece gets its summary first.
+impl ClosedSegment<'_> {
+    /// Replaces the plain file by a compressed one. The segment gets its summary first.
     pub(crate) fn compress(self) -> Result<(), NotCompressed> {
         let volume = self.files.volume();
-        let plain_name = self.files.name(self.piece);
+        let plain_name = self.files.name(self.segment);
         let plain = volume.open(&plain_name)?;
         // The compressed file needs a part of the space that it then frees.
         let free_min = FREE_MIN.min(plain.length()? / 4);
@@ -81,10 +81,10 @@ impl ClosedPiece<'_> {
         } else {
             self.check_chain(&mut |_| Ok(()))?;
             // A crash can leave the temporary name of a finished summary.
-            volume.remove(&(summary_file(self.files.log().region(), self.piece) + PART_SUFFIX))?;
+            volume.remove(&(summary_file(self.files.log().region(), self.segment) + PART_SUFFIX))?;
         }
 
-        let name = compressed_file(self.files.log().region(), self.piece, Codec::Zstandard);
+        let name = compressed_file(self.files.log().region(), self.segment, Codec::Zstandard);
         let written = write_durably(volume, &name, |part, file| {
             zstandard::compress(&*plain, file, &may_continue)?;
             file.sync()?;
@@ -98,7 +98,7 @@ impl ClosedPiece<'_> {
 
     /// Writes the summary. Replaces one that exists.
     pub(crate) fn summarise(self) -> Result<(), NotCompressed> {
-        let name = summary_file(self.files.log().region(), self.piece);
+        let name = summary_file(self.files.log().region(), self.segment);
         write_durably(self.files.volume(), &name, |_, file| {
             if let Some(written) = self.written {
                 self.check_chain(&mut |_| Ok(()))?;
@@ -111,24 +111,24 @@ impl ClosedPiece<'_> {
         })
     }
 
-    /// Writes the summary, unless the piece has one that readers can use.
+    /// Writes the summary, unless the segment has one that readers can use.
     pub(crate) fn summarise_if_needed(self) -> Result<(), NotCompressed> {
         if self.has_usable_summary()? { Ok(()) } else { self.summarise() }
     }
 
-    /// Returns whether the piece has a summary of this version and of its length.
+    /// Returns whether the segment has a summary of this version and of its length.
     fn has_usable_summary(self) -> io::Result<bool> {
-        let length = self.files.open(self.piece)?.length()?;
-        Ok(Summary::open(self.files, self.piece, length)?.is_some_and(|summary| summary.is_present_version()))
+        let length = self.files.open(self.segment)?.length()?;
+        Ok(Summary::open(self.files, self.segment, length)?.is_some_and(|summary| summary.is_present_version()))
     }
 
-    /// Verifies the chain of the piece, and that it is what this process has written. Passes each record to `each`.
+    /// Verifies the chain of the segment, and that it is what this process has written. Passes each record to `each`.
     fn check_chain(self, each: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> Result<(), NotCompressed> {
         let mut verification = Verification::new(self.files.log(), &Evidence::none(&NoKeys));
         let mut outcome = Ok(());
-        let content = self.files.open(self.piece)?;
-        let piece_length = content.length()?;
-        let read = verification.read_piece(self.piece, content, &mut |line, _| {
+        let content = self.files.open(self.segment)?;
+        let segment_length = content.length()?;
+        let read = verification.read_segment(self.segment, content, &mut |line, _| {
             outcome = each(line);
             if outcome.is_ok() && (self.continues)() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
@@ -141,10 +141,10 @@ impl ClosedPiece<'_> {
         if !report.is_clean() {
             return Err(NotCompressed::Findings(report.findings_total));
         }
-        if self.written.is_some_and(|written| !written.is_of(piece_length, report.last)) {
+        if self.written.is_some_and(|written| !written.is_of(segment_length, report.last)) {
             return Err(NotCompressed::Replaced);
         }
-        if self.files.hides_gap(self.piece)? {
+        if self.files.hides_gap(self.segment)? {
             return Err(NotCompressed::AfterGap);
         }
         Ok(())
@@ -198,7 +198,7 @@ pub(crate) fn write_durably<E: From<io::Error>>(
     Ok(volume.sync_names()?)
 }
 
-/// Accepts no signature. The check of a piece's chain needs none.
+/// Accepts no signature. The check of a segment's chain needs none.
 #[derive(Debug)]
 pub(crate) struct NoKeys;
 

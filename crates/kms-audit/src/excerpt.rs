@@ -5,7 +5,7 @@
 use crate::chain::SealedLine;
 use crate::verify::breaks::log_number;
 use crate::{
-    Chain, Day, DeclaredBreak, Filter, Head, LogFiles, Piece, SignedArchiveNote, SignedCheckpoint, Start, tail,
+    Chain, Day, DeclaredBreak, Filter, Head, LogFiles, Segment, SignedArchiveNote, SignedCheckpoint, Start, tail,
 };
 use std::io;
 
@@ -49,10 +49,10 @@ impl Excerpt {
         Ok(())
     }
 
-    /// Returns the last archived or expired piece that is not among the files.
-    fn last_unread(&self) -> Option<Piece> {
+    /// Returns the last archived or expired segment that is not among the files.
+    fn last_unread(&self) -> Option<Segment> {
         let removed = self.archived.iter().flat_map(|signed| &signed.note.days);
-        removed.filter(|archived| !self.files.has_all_of(archived)).map(|archived| archived.last_piece()).max()
+        removed.filter(|archived| !self.files.has_all_of(archived)).map(|archived| archived.last_segment()).max()
     }
 
     /// Returns the day of the last files that have records up to `last`. That is a later day if a clock that was ahead has
@@ -61,9 +61,9 @@ impl Excerpt {
         let Some(next) = self.files.days().into_iter().find(|day| *day > last) else { return Ok(last) };
         let of_next = self.files.clone().starting(next).ending(next);
 
-        // The first piece may have only the records with the wrong time.
-        for &piece in of_next.pieces().iter().take(2).chain(of_next.pieces().last()) {
-            if self.files.last_in(&[piece], u64::MAX)?.is_some_and(|record| Day::of(record.time) < next) {
+        // The first segment may have only the records with the wrong time.
+        for &segment in of_next.segments().iter().take(2).chain(of_next.segments().last()) {
+            if self.files.last_in(&[segment], u64::MAX)?.is_some_and(|record| Day::of(record.time) < next) {
                 return Ok(next);
             }
         }
@@ -71,15 +71,15 @@ impl Excerpt {
     }
 
     fn end_with(&mut self, last: Day) -> io::Result<()> {
-        for piece in self.files.pieces().iter().copied().filter(|piece| piece.day > last).collect::<Vec<_>>() {
-            let day = piece.day;
-            let read = self.files.lines(piece, piece.start).and_then(|mut lines| {
+        for segment in self.files.segments().iter().copied().filter(|segment| segment.day > last).collect::<Vec<_>>() {
+            let day = segment.day;
+            let read = self.files.lines(segment, segment.start).and_then(|mut lines| {
                 let line = lines.next_line()?;
                 let next = line.and_then(|line| self.intact(line.bytes, day));
                 Ok(next.map(|next| Head { sequence: next.sequence.saturating_sub(1), hash: next.previous }))
             });
             let Some(end) = self.files.unless_damaged(day, read)?.flatten() else { continue };
-            self.files = self.files.clone().only(|earlier| earlier < piece);
+            self.files = self.files.clone().only(|earlier| earlier < segment);
             self.end = Some(end);
             // By time as well, so that an invented next day cannot exclude the checkpoints that contradict the range.
             self.checkpoints
@@ -91,8 +91,8 @@ impl Excerpt {
 
     fn begin_with(&mut self, mut first: Day) -> io::Result<()> {
         let last_unread = self.last_unread();
-        // Up to the last archived piece that is not read, the notes lead to the range.
-        let earlier = self.files.clone().only(|piece| piece.day < first && Some(piece) > last_unread);
+        // Up to the last archived segment that is not read, the notes lead to the range.
+        let earlier = self.files.clone().only(|segment| segment.day < first && Some(segment) > last_unread);
         for day in earlier.days().into_iter().rev() {
             let found = tail(&earlier.clone().starting(day).ending(day), &Filter::default(), 1);
             let found = self.files.unless_damaged(day, found)?.unwrap_or_default();

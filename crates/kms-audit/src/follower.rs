@@ -2,7 +2,7 @@
 //! restarts, compression and archiving, and cannot be mistaken for a position in another log of the Region.
 
 use crate::chain::SealedLine;
-use crate::log_files::{LineKind, Piece, unless_missing};
+use crate::log_files::{LineKind, Segment, unless_missing};
 use crate::{Chain, Cursor, Day, Filter, Head, LogFiles, PageBounds};
 use std::io;
 
@@ -69,11 +69,11 @@ impl Follower {
             self.cursor = files.position_after(self.position.sequence)?;
         }
         let first_day = self.filter.as_ref().and_then(|filter| filter.from).map(Day::of);
-        let pieces = self.cursor.map_or(files.pieces(), |cursor| files.pieces_from(cursor));
+        let segments = self.cursor.map_or(files.segments(), |cursor| files.segments_from(cursor));
         let (mut page, mut left) = (Followed { lines: Vec::new(), ended: true }, bounds);
-        for &piece in pieces.iter().filter(|piece| Some(piece.day) >= first_day) {
-            let read = unless_missing(self.read_piece(files, piece, durable, &mut left, &mut page));
-            if files.unless_damaged(piece.day, read)?.flatten() == Some(false) {
+        for &segment in segments.iter().filter(|segment| Some(segment.day) >= first_day) {
+            let read = unless_missing(self.read_segment(files, segment, durable, &mut left, &mut page));
+            if files.unless_damaged(segment.day, read)?.flatten() == Some(false) {
                 break;
             }
         }
@@ -81,22 +81,22 @@ impl Follower {
         Ok(page)
     }
 
-    /// Adds lines of a piece to a page. Returns whether the piece was read to its end.
-    fn read_piece(
+    /// Adds lines of a segment to a page. Returns whether the segment was read to its end.
+    fn read_segment(
         &mut self,
         files: &LogFiles,
-        piece: Piece,
+        segment: Segment,
         durable: u64,
         left: &mut PageBounds,
         page: &mut Followed,
     ) -> io::Result<bool> {
-        let day = piece.day;
+        let day = segment.day;
         let offset = match (self.cursor, self.filter.as_ref().and_then(|filter| filter.from)) {
-            (Some(cursor), _) if cursor >= piece.begin() => cursor.offset,
-            (_, Some(from)) => files.offset_before(piece, from)?,
-            (_, None) => piece.start,
+            (Some(cursor), _) if cursor >= segment.begin() => cursor.offset,
+            (_, Some(from)) => files.offset_before(segment, from)?,
+            (_, None) => segment.start,
         };
-        let mut lines = files.lines(piece, offset)?;
+        let mut lines = files.lines(segment, offset)?;
         while let Some(line) = lines.next_line()?.filter(|line| line.kind != LineKind::Unfinished) {
             if left.records == 0 || left.bytes == 0 || left.lines == 0 {
                 page.ended = false;
@@ -128,16 +128,16 @@ impl Follower {
         Ok(true)
     }
 
-    /// Reads the bytes before the cursor; none if their piece is removed or damaged.
+    /// Reads the bytes before the cursor; none if their segment is removed or damaged.
     fn read_mark(&self, files: &LogFiles) -> io::Result<Vec<u8>> {
         let Some(Cursor { day, offset }) = self.cursor else { return Ok(Vec::new()) };
-        let Some(piece) = files.piece_at(Cursor { day, offset: offset.saturating_sub(1) }) else {
+        let Some(segment) = files.segment_at(Cursor { day, offset: offset.saturating_sub(1) }) else {
             return Ok(Vec::new());
         };
 
-        let mut mark = vec![0; MARK_BYTES.min(usize::try_from(offset - piece.start).unwrap_or(usize::MAX))];
+        let mut mark = vec![0; MARK_BYTES.min(usize::try_from(offset - segment.start).unwrap_or(usize::MAX))];
         let start = offset - mark.len() as u64;
-        let read = unless_missing(files.open(piece).and_then(|mut content| content.read_at(&mut mark, start)));
+        let read = unless_missing(files.open(segment).and_then(|mut content| content.read_at(&mut mark, start)));
         mark.truncate(files.unless_damaged(day, read)?.flatten().unwrap_or_default());
         Ok(mark)
     }

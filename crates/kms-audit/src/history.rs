@@ -143,7 +143,7 @@ impl LookupAttribute {
 }
 
 /// Returns the next page of an account's history. When `in_time` returns `false`, the page ends with what was found, and
-/// the next one continues there. Skips the damaged blocks of compressed pieces.
+/// the next one continues there. Skips the damaged blocks of compressed segments.
 ///
 /// # Errors
 /// When a file cannot be read.
@@ -152,24 +152,27 @@ pub fn look_up(files: &LogFiles, query: &HistoryQuery, in_time: &dyn Fn() -> boo
     let question = query.question();
     // A record is never in the file of an earlier day. A clock that was ahead can put it into that of any later one.
     let first_day = Day::of(query.from);
-    let pieces = files.pieces().iter().rev().filter(|piece| piece.day >= first_day);
-    let mut pieces = pieces.filter(|piece| query.before.is_none_or(|before| piece.begin() < before)).peekable();
+    let segments = files.segments().iter().rev().filter(|segment| segment.day >= first_day);
+    let mut segments = segments.filter(|segment| query.before.is_none_or(|before| segment.begin() < before)).peekable();
 
-    while let Some(&piece) = pieces.next() {
-        let is_last_piece = pieces.peek().is_none();
-        // No record is before the start of the oldest piece.
-        let next_page = |offset| (offset > piece.start || !is_last_piece).then_some(Cursor { day: piece.day, offset });
-        let before = query.before.filter(|before| before.day == piece.day).map_or(u64::MAX, |before| before.offset);
+    while let Some(&segment) = segments.next() {
+        let is_last_segment = segments.peek().is_none();
+        // No record is before the start of the oldest segment.
+        let next_page =
+            |offset| (offset > segment.start || !is_last_segment).then_some(Cursor { day: segment.day, offset });
+        let before = query.before.filter(|before| before.day == segment.day).map_or(u64::MAX, |before| before.offset);
 
-        if let Some((mut lines, blocks)) = files.unless_damaged(piece.day, files.blocks(piece, &question))?.flatten() {
+        if let Some((mut lines, blocks)) =
+            files.unless_damaged(segment.day, files.blocks(segment, &question))?.flatten()
+        {
             for block in blocks.into_iter().rev() {
                 // The line that begins exactly at a boundary belongs to the block before it.
-                let earliest_line = if block == 0 { piece.start } else { piece.start + block * BLOCK + 1 };
+                let earliest_line = if block == 0 { segment.start } else { segment.start + block * BLOCK + 1 };
                 if earliest_line >= before {
                     continue;
                 }
 
-                let found = files.unless_damaged(piece.day, read_block(&mut lines, block, query, before))?;
+                let found = files.unless_damaged(segment.day, read_block(&mut lines, block, query, before))?;
                 if let Some(last_taken) = page.take(found.unwrap_or_default()) {
                     return Ok(page.end(next_page(last_taken)));
                 }
@@ -179,7 +182,7 @@ pub fn look_up(files: &LogFiles, query: &HistoryQuery, in_time: &dyn Fn() -> boo
             }
         }
         if !in_time() {
-            return Ok(page.end(next_page(piece.start)));
+            return Ok(page.end(next_page(segment.start)));
         }
     }
     Ok(page.end(None))

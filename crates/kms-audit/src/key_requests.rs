@@ -112,8 +112,9 @@ impl RecentRequests {
 }
 
 /// Passes the successful requests with keys between two positions to `see`, until `lines_max` lines are read. Without
-/// `from`, starts with the oldest day. Skips lines that are no unaltered records, pieces that were removed, and the rest of a piece
-/// whose compressed file is damaged. Also skips a truncated piece or log that now ends before `from`.
+/// `from`, starts with the oldest day. Skips lines that are no unaltered records, segments that were removed, and the
+/// rest of a segment whose compressed file is damaged. Also skips a truncated segment or log that now ends before
+/// `from`.
 ///
 /// # Errors
 /// When a file cannot be read.
@@ -130,10 +131,10 @@ pub fn read_key_requests(
 
     let chain = Chain::new(files.log().clone());
     let (mut cursor, mut read) = (from, 0);
-    for &piece in from.map_or(files.pieces(), |from| files.pieces_from(from)) {
-        let day = piece.day;
+    for &segment in from.map_or(files.segments(), |from| files.segments_from(from)) {
+        let day = segment.day;
         let offset = from.filter(|from| from.day == day).map_or(0, |from| from.offset);
-        let Some(content) = files.unless_damaged(day, unless_missing(files.open(piece)))?.flatten() else { continue };
+        let Some(content) = files.unless_damaged(day, unless_missing(files.open(segment)))?.flatten() else { continue };
         if content.end()? < offset {
             continue;
         }

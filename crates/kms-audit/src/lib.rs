@@ -53,7 +53,7 @@ mod writer;
 
 pub use api_call::{ApiCall, Outcome, RequestOrigin};
 pub use archive::{
-    ArchiveError, ArchiveNote, ArchivePlace, ArchivedDay, ArchivedPieces, Destination, Moved, Retention,
+    ArchiveError, ArchiveNote, ArchivePlace, ArchivedDay, ArchivedSegments, Destination, Moved, Retention,
     SignedArchiveNote, archive_notes, remember_mounts,
 };
 pub use calendar::Day;
@@ -72,7 +72,7 @@ pub use gap::Gap;
 pub use history::{AttributeKey, HistoryPage, HistoryQuery, LookupAttribute, PastEvent, look_up};
 pub use identity::{Identity, RoleIdentity, UserIdentity};
 pub use key_requests::{KeyRequest, ReadTo, read_key_requests};
-pub use log_files::{DamagedDays, LogFiles, Piece, Run, is_verified_file, reserve_file};
+pub use log_files::{DamagedDays, LogFiles, Run, Segment, is_verified_file, reserve_file};
 pub use member::Member;
 pub use mirror::{
     LogCopy, Mirror, MirrorDirectory, MirrorError, MirrorRetention, MirrorUpkeep, MirroredLog, PlainLimits, pack_lines,

@@ -1,4 +1,4 @@
-//! The files of one log: its pieces in the order of the chain. A closed piece may be compressed; readers see the same
+//! The files of one log: its segments in the order of the chain. A closed segment may be compressed; readers see the same
 //! lines at the same offsets.
 
 use crate::archive::{Keeper, NotesFile};
@@ -9,8 +9,8 @@ pub use damaged::DamagedDays;
 use kms_types::Timestamp;
 pub(crate) use lines::{BLOCK, Line, LineKind, Lines, block_of};
 pub use marks::Run;
-pub(crate) use marks::{Mark, is_of_piece};
-pub use names::{Piece, is_verified_file, reserve_file};
+pub(crate) use marks::{Mark, is_of_segment};
+pub use names::{Segment, is_verified_file, reserve_file};
 pub(crate) use names::{compressed_file, head_file, journal_file, plain_file, summary_file};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -32,19 +32,19 @@ pub(crate) mod zstandard;
 #[derive(Clone, Debug)]
 pub struct LogFiles {
     volume: Arc<dyn Volume>,
-    /// The folders of the pieces that are not in the log's own directory.
-    archived: BTreeMap<Piece, Arc<ArchiveFolder>>,
-    /// Where a piece is looked for if it has moved since the files were listed.
+    /// The folders of the segments that are not in the log's own directory.
+    archived: BTreeMap<Segment, Arc<ArchiveFolder>>,
+    /// Where a segment is looked for if it has moved since the files were listed.
     archives: Archives,
     log: LogName,
     keeper: Keeper,
-    pieces: Vec<Piece>,
-    /// Pieces of the log's own directory that have a plain file.
-    plain: BTreeSet<Piece>,
-    /// Pieces of that directory that have a summary.
-    summarised: BTreeSet<Piece>,
-    /// Pieces of that directory that have several files, as after `unzstd`.
-    doubled: BTreeSet<Piece>,
+    segments: Vec<Segment>,
+    /// Segments of the log's own directory that have a plain file.
+    plain: BTreeSet<Segment>,
+    /// Segments of that directory that have a summary.
+    summarised: BTreeSet<Segment>,
+    /// Segments of that directory that have several files, as after `unzstd`.
+    doubled: BTreeSet<Segment>,
     damaged: DamagedDays,
 }
 
@@ -54,21 +54,21 @@ impl LogFiles {
     /// # Errors
     /// If the volume cannot be listed.
     pub fn of(volume: Arc<dyn Volume>, log: LogName) -> io::Result<Self> {
-        let mut pieces = BTreeSet::new();
+        let mut segments = BTreeSet::new();
         let mut plain = BTreeSet::new();
         let mut summarised = BTreeSet::new();
         let mut doubled = BTreeSet::new();
         for name in volume.names()? {
-            let Some((piece, kind)) = names::parse(log.region(), &name) else { continue };
+            let Some((segment, kind)) = names::parse(log.region(), &name) else { continue };
             if kind == names::Kind::Summary {
-                summarised.insert(piece);
+                summarised.insert(segment);
                 continue;
             }
-            if !pieces.insert(piece) {
-                doubled.insert(piece);
+            if !segments.insert(segment) {
+                doubled.insert(segment);
             }
             if kind == names::Kind::Plain {
-                plain.insert(piece);
+                plain.insert(segment);
             }
         }
 
@@ -78,7 +78,7 @@ impl LogFiles {
             archives: Archives::default(),
             log,
             keeper: Keeper::Region,
-            pieces: pieces.into_iter().collect(),
+            segments: segments.into_iter().collect(),
             plain,
             summarised,
             doubled,
@@ -91,7 +91,7 @@ impl LogFiles {
         Self { keeper, ..self }
     }
 
-    /// Reads the notes of the pieces that were archived or have expired, oldest first. Damaged ones are left out, and
+    /// Reads the notes of the segments that were archived or have expired, oldest first. Damaged ones are left out, and
     /// signatures are not checked.
     ///
     /// # Errors
@@ -116,35 +116,35 @@ impl LogFiles {
         Ok(oldest.filter(lacks_records).map(|oldest| oldest.time))
     }
 
-    /// Returns whether every piece that a note describes is among the files.
+    /// Returns whether every segment that a note describes is among the files.
     #[must_use]
     pub fn has_all_of(&self, archived: &ArchivedDay) -> bool {
-        length(self.pieces_of(archived).len()) == archived.pieces.count
+        length(self.segments_of(archived).len()) == archived.segments.count
     }
 
-    /// Returns the pieces among the files that a note describes.
-    pub(crate) fn pieces_of(&self, archived: &ArchivedDay) -> &[Piece] {
-        let from = self.pieces.partition_point(|piece| *piece < archived.first_piece());
-        let to = self.pieces.partition_point(|piece| *piece <= archived.last_piece());
-        self.pieces.get(from..to).unwrap_or_default()
+    /// Returns the segments among the files that a note describes.
+    pub(crate) fn segments_of(&self, archived: &ArchivedDay) -> &[Segment] {
+        let from = self.segments.partition_point(|segment| *segment < archived.first_segment());
+        let to = self.segments.partition_point(|segment| *segment <= archived.last_segment());
+        self.segments.get(from..to).unwrap_or_default()
     }
 
     /// Keeps the files from a day on. A record is never in the file of a day before its own.
     #[must_use]
     pub fn starting(self, first: Day) -> Self {
-        self.only(|piece| piece.day >= first)
+        self.only(|segment| segment.day >= first)
     }
 
     /// Keeps the files up to a day.
     #[must_use]
     pub fn ending(self, last: Day) -> Self {
-        self.only(|piece| piece.day <= last)
+        self.only(|segment| segment.day <= last)
     }
 
-    /// Keeps the pieces for which `is_kept` returns `true`.
+    /// Keeps the segments for which `is_kept` returns `true`.
     #[must_use]
-    pub fn only(mut self, is_kept: impl Fn(Piece) -> bool) -> Self {
-        self.pieces.retain(|piece| is_kept(*piece));
+    pub fn only(mut self, is_kept: impl Fn(Segment) -> bool) -> Self {
+        self.segments.retain(|segment| is_kept(*segment));
         self
     }
 
@@ -154,37 +154,37 @@ impl LogFiles {
         &self.log
     }
 
-    /// Returns the pieces that have a file, oldest first.
+    /// Returns the segments that have a file, oldest first.
     #[must_use]
-    pub fn pieces(&self) -> &[Piece] {
-        &self.pieces
+    pub fn segments(&self) -> &[Segment] {
+        &self.segments
     }
 
     /// Returns the days that have a file, oldest first.
     #[must_use]
     pub fn days(&self) -> Vec<Day> {
-        let mut days: Vec<Day> = self.pieces.iter().map(|piece| piece.day).collect();
+        let mut days: Vec<Day> = self.segments.iter().map(|segment| segment.day).collect();
         days.dedup();
         days
     }
 
-    /// Returns the piece that contains a position, or ends before it; `None` if its day has no such piece.
-    pub(crate) fn piece_at(&self, position: Cursor) -> Option<Piece> {
-        self.pieces_from(position).first().copied().filter(|piece| piece.begin() <= position)
+    /// Returns the segment that contains a position, or ends before it; `None` if its day has no such segment.
+    pub(crate) fn segment_at(&self, position: Cursor) -> Option<Segment> {
+        self.segments_from(position).first().copied().filter(|segment| segment.begin() <= position)
     }
 
-    /// Returns the pieces that can have lines at or after a position.
-    pub(crate) fn pieces_from(&self, position: Cursor) -> &[Piece] {
-        let later = self.pieces.partition_point(|piece| piece.begin() <= position);
-        let is_within = |index: &usize| self.pieces.get(*index).is_some_and(|piece| piece.day == position.day);
+    /// Returns the segments that can have lines at or after a position.
+    pub(crate) fn segments_from(&self, position: Cursor) -> &[Segment] {
+        let later = self.segments.partition_point(|segment| segment.begin() <= position);
+        let is_within = |index: &usize| self.segments.get(*index).is_some_and(|segment| segment.day == position.day);
         let first = later.checked_sub(1).filter(is_within).unwrap_or(later);
-        self.pieces.get(first..).unwrap_or_default()
+        self.segments.get(first..).unwrap_or_default()
     }
 
-    /// Returns the name of the plain file of a piece, or of a day's first piece.
+    /// Returns the name of the plain file of a segment, or of a day's first segment.
     #[must_use]
-    pub fn name(&self, piece: impl Into<Piece>) -> String {
-        plain_file(self.log.region(), piece.into())
+    pub fn name(&self, segment: impl Into<Segment>) -> String {
+        plain_file(self.log.region(), segment.into())
     }
 
     /// Returns the log's own directory.
@@ -197,34 +197,34 @@ impl LogFiles {
         self.keeper
     }
 
-    /// Returns whether a piece had a plain file when the files were listed.
-    pub(crate) fn is_plain(&self, piece: Piece) -> bool {
-        self.plain.contains(&piece)
+    /// Returns whether a segment had a plain file when the files were listed.
+    pub(crate) fn is_plain(&self, segment: Segment) -> bool {
+        self.plain.contains(&segment)
     }
 
-    /// Returns whether a piece had a summary when the files were listed.
-    pub(crate) fn has_summary(&self, piece: Piece) -> bool {
-        self.summarised.contains(&piece)
+    /// Returns whether a segment had a summary when the files were listed.
+    pub(crate) fn has_summary(&self, segment: Segment) -> bool {
+        self.summarised.contains(&segment)
     }
 
-    /// Returns the listing of the folder that has a piece, if the piece has several files there.
-    pub(crate) fn folder_with_several_files(&self, piece: Piece) -> Option<&Self> {
-        let folder = self.archived.get(&piece).map_or(self, |folder| &folder.files);
-        folder.doubled.contains(&piece).then_some(folder)
+    /// Returns the listing of the folder that has a segment, if the segment has several files there.
+    pub(crate) fn folder_with_several_files(&self, segment: Segment) -> Option<&Self> {
+        let folder = self.archived.get(&segment).map_or(self, |folder| &folder.files);
+        folder.doubled.contains(&segment).then_some(folder)
     }
 
-    /// Returns the pieces that have a summary and no other file.
-    pub(crate) fn summaries_without_piece(&self) -> impl Iterator<Item = Piece> {
-        self.summarised.iter().copied().filter(|piece| self.pieces.binary_search(piece).is_err())
+    /// Returns the segments that have a summary and no other file.
+    pub(crate) fn summaries_without_segment(&self) -> impl Iterator<Item = Segment> {
+        self.summarised.iter().copied().filter(|segment| self.segments.binary_search(segment).is_err())
     }
 
-    /// Checks that this user may open every piece. Whoever reads a piece finds out whether it is missing or damaged.
+    /// Checks that this user may open every segment. Whoever reads a segment finds out whether it is missing or damaged.
     ///
     /// # Errors
     /// If a file cannot be opened.
     pub fn check_access(&self) -> io::Result<()> {
-        for &piece in &self.pieces {
-            if let Err(error) = self.open(piece)
+        for &segment in &self.segments {
+            if let Err(error) = self.open(segment)
                 && !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidData)
             {
                 return Err(error);
@@ -233,28 +233,29 @@ impl LogFiles {
         Ok(())
     }
 
-    /// Opens a piece. Its file may have been compressed since the pieces were listed, or moved to a known archive.
+    /// Opens a segment. Its file may have been compressed since the segments were listed, or moved to a known archive.
     ///
     /// # Errors
     /// [`io::ErrorKind::NotFound`] if it has been removed, and errors of reading.
-    pub(crate) fn open(&self, piece: Piece) -> io::Result<Content> {
-        let mut content = self.open_in(self.volume_of(piece), piece)?;
+    pub(crate) fn open(&self, segment: Segment) -> io::Result<Content> {
+        let mut content = self.open_in(self.volume_of(segment), segment)?;
         if content.is_none()
-            && let Some(folder) = self.moved_to(piece)?
+            && let Some(folder) = self.moved_to(segment)?
         {
-            content = self.open_in(&*folder, piece)?;
+            content = self.open_in(&*folder, segment)?;
         }
 
-        let removed = || io::Error::new(io::ErrorKind::NotFound, format!("{} was moved or removed", self.name(piece)));
-        Ok(content.ok_or_else(removed)?.starting_at(piece.start))
+        let removed =
+            || io::Error::new(io::ErrorKind::NotFound, format!("{} was moved or removed", self.name(segment)));
+        Ok(content.ok_or_else(removed)?.starting_at(segment.start))
     }
 
-    fn open_in(&self, volume: &dyn Volume, piece: Piece) -> io::Result<Option<Content>> {
-        if let Some(file) = unless_missing(volume.open(&self.name(piece)))? {
+    fn open_in(&self, volume: &dyn Volume, segment: Segment) -> io::Result<Option<Content>> {
+        if let Some(file) = unless_missing(volume.open(&self.name(segment)))? {
             return Ok(Some(Content::plain(file)));
         }
         for codec in Codec::ALL {
-            let name = compressed_file(self.log.region(), piece, codec);
+            let name = compressed_file(self.log.region(), segment, codec);
             if let Some(content) = unless_missing(Content::compressed(volume, &name, codec))? {
                 return Ok(Some(content));
             }
@@ -262,29 +263,29 @@ impl LogFiles {
         Ok(None)
     }
 
-    /// Opens the file with the summary of a piece; `None` if it has none.
-    pub(crate) fn open_summary(&self, piece: Piece) -> io::Result<Option<Box<dyn VolumeFile>>> {
-        unless_missing(self.volume_of(piece).open(&summary_file(self.log.region(), piece)))
+    /// Opens the file with the summary of a segment; `None` if it has none.
+    pub(crate) fn open_summary(&self, segment: Segment) -> io::Result<Option<Box<dyn VolumeFile>>> {
+        unless_missing(self.volume_of(segment).open(&summary_file(self.log.region(), segment)))
     }
 
-    /// Returns how many pieces may be read together with this one.
-    pub(crate) fn parallel_reads(&self, piece: Piece) -> usize {
-        self.volume_of(piece).parallel_reads()
+    /// Returns how many segments may be read together with this one.
+    pub(crate) fn parallel_reads(&self, segment: Segment) -> usize {
+        self.volume_of(segment).parallel_reads()
     }
 
-    fn volume_of(&self, piece: Piece) -> &dyn Volume {
-        self.archived.get(&piece).map_or(&*self.volume, |folder| folder.files.volume())
+    fn volume_of(&self, segment: Segment) -> &dyn Volume {
+        self.archived.get(&segment).map_or(&*self.volume, |folder| folder.files.volume())
     }
 
-    /// Reads the lines of one piece from an offset in its day on, or from its start.
-    pub(crate) fn lines(&self, piece: Piece, offset: u64) -> io::Result<Lines> {
-        Ok(Lines::new(self.open(piece)?, offset))
+    /// Reads the lines of one segment from an offset in its day on, or from its start.
+    pub(crate) fn lines(&self, segment: Segment, offset: u64) -> io::Result<Lines> {
+        Ok(Lines::new(self.open(segment)?, offset))
     }
 
-    /// Returns the bytes that a piece and its summary take in the log's own directory.
-    pub(crate) fn stored_bytes(&self, piece: Piece) -> io::Result<u64> {
+    /// Returns the bytes that a segment and its summary take in the log's own directory.
+    pub(crate) fn stored_bytes(&self, segment: Segment) -> io::Result<u64> {
         let mut bytes = 0;
-        for name in names::all_files(self.log.region(), piece) {
+        for name in names::all_files(self.log.region(), segment) {
             if let Some(file) = unless_missing(self.volume.open(&name))? {
                 bytes += file.length()?;
             }
@@ -293,7 +294,7 @@ impl LogFiles {
     }
 }
 
-/// Returns `None` for a file that does not exist. An old piece can be removed at any time, also after it was listed.
+/// Returns `None` for a file that does not exist. An old segment can be removed at any time, also after it was listed.
 pub(crate) fn unless_missing<T>(opened: io::Result<T>) -> io::Result<Option<T>> {
     match opened {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -336,17 +337,17 @@ mod tests {
             "audit-eu-west-1-2026-11-20.offset-900.jsonl",
             "audit-eu-west-1-2026-11-20.offset-000000000000000.jsonl",
         ];
-        assert!(ours.is_sorted(), "a shell lists the pieces in the order of the chain");
+        assert!(ours.is_sorted(), "a shell lists the segments in the order of the chain");
         ours.iter().chain(&others).for_each(|name| volume.put(name, b""));
 
         let files = LogFiles::of(Arc::new(volume), log()).unwrap();
         let [first, second, third] = ["2026-11-21", "2026-11-22", "2026-11-23"].map(|day| Day::parse(day).unwrap());
-        let pieces = [first.into(), second.into(), third.into(), Piece { day: third, start: 900 }];
-        assert_eq!(files.pieces(), pieces);
+        let segments = [first.into(), second.into(), third.into(), Segment { day: third, start: 900 }];
+        assert_eq!(files.segments(), segments);
         assert_eq!(files.days(), [first, second, third]);
-        assert_eq!(pieces.map(|piece| files.is_plain(piece)), [false, true, false, true]);
-        assert_eq!(files.piece_at(Cursor { day: third, offset: 899 }), Some(pieces[2]));
-        assert_eq!(files.piece_at(Cursor { day: third, offset: 900 }), Some(pieces[3]));
+        assert_eq!(segments.map(|segment| files.is_plain(segment)), [false, true, false, true]);
+        assert_eq!(files.segment_at(Cursor { day: third, offset: 899 }), Some(segments[2]));
+        assert_eq!(files.segment_at(Cursor { day: third, offset: 900 }), Some(segments[3]));
         assert_eq!(files.clone().starting(third).days(), [third]);
         assert_eq!(files.ending(first).days(), [first]);
     }

@@ -133,7 +133,7 @@ impl Member {
     pub const FAILOVER_FROM: Self = Self("failoverFrom");
     /// The Region whose loss a background check of the agent rehearses.
     pub const FAILOVER_CHECK: Self = Self("failoverCheck");
-    /// Whether the caller says that the agent has relayed the call to its home.
+    /// Whether the caller says that the agent has relayed the call to its local Region.
     pub const VIA_AGENT: Self = Self("viaAgent");
     /// Whether the caller says that the agent could not sign the call for another Region.
     pub const AGENT_CANNOT_SIGN: Self = Self("agentCannotSign");

@@ -55,7 +55,7 @@ pub struct Mirror {
     chain: Chain,
     /// The newest copy, with its folder.
     newest: Option<(PathBuf, LogCopy)>,
-    /// What the length of pieces follows from.
+    /// What the length of segments follows from.
     retention: Retention,
     /// Draws the random part of a folder's name.
     draw: fn() -> Uuid,
@@ -105,7 +105,7 @@ impl Mirror {
         let mut landmarks = Vec::new();
         for files in self.with_archives()?.iter().rev() {
             let noted: Vec<Head> = files.notes()?.iter().flat_map(|it| &it.note.days).map(|day| day.last).collect();
-            let last = files.last_in(files.pieces(), u64::MAX)?.map(|mark| mark.head).max(noted.last().copied());
+            let last = files.last_in(files.segments(), u64::MAX)?.map(|mark| mark.head).max(noted.last().copied());
             let last = last.map_or(0, |head| head.sequence);
 
             let mut of_copy = Vec::new();
@@ -121,7 +121,7 @@ impl Mirror {
         Ok(landmarks)
     }
 
-    /// Returns the files of each copy with the pieces that it has archived, oldest first.
+    /// Returns the files of each copy with the segments that it has archived, oldest first.
     fn with_archives(&self) -> io::Result<Vec<LogFiles>> {
         self.logs()?.into_iter().map(|log| log.files.with_noted_archives()).collect()
     }
@@ -166,7 +166,7 @@ impl Mirror {
             self.open_newest()?;
         }
         let (_, copy) = self.newest.as_mut().ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-        copy.close_pieces_at(self.retention.piece_bytes(copy.free()?));
+        copy.close_segments_at(self.retention.segment_bytes(copy.free()?));
         Ok(copy.append_verified(run)?)
     }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 pub struct Pulse(Mutex<Instant>);
 
 impl Pulse {
-    /// Silence after which the removal of old pieces is reported as failing.
+    /// Silence after which the removal of old segments is reported as failing.
     pub const STALLED: Duration = Duration::from_secs(30);
 
     /// Notes progress.

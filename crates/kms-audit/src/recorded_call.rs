@@ -29,7 +29,7 @@ impl Hash for RecordedCall {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ReadLine {
     /// Cryptography, `DescribeKey`, `GetPublicKey` or `GenerateRandom` of an authenticated caller, and no dry run.
-    Use(RecordedCall),
+    KeyUse(RecordedCall),
     /// The successful start of a role session.
     Session(RecordedCall),
     /// A background check of the agent for this principal.
@@ -130,7 +130,7 @@ impl ReadLine {
     /// Gives a renamed user its present ARN. `arns` has those by unique ID.
     pub fn rename_user(&mut self, arns: &BTreeMap<String, String>) {
         match self {
-            Self::Use(RecordedCall(members)) => {
+            Self::KeyUse(RecordedCall(members)) => {
                 let identity = &mut members.user_identity;
                 if let Some(present) = arns.get(identity.principal_id.as_str()) {
                     identity.arn = present.into();
@@ -148,8 +148,8 @@ impl ReadLine {
     /// Reads a call whose parameters are unknown, so that nobody can decide about it again.
     fn of_outline(call: RecordedCall) -> Self {
         match Self::of(call) {
-            Self::Use(call) if call.outcome() == CallOutcome::Served => Self::Missing(1),
-            Self::Use(_) | Self::Session(_) => Self::Other,
+            Self::KeyUse(call) if call.outcome() == CallOutcome::Served => Self::Missing(1),
+            Self::KeyUse(_) | Self::Session(_) => Self::Other,
             read => read,
         }
     }
@@ -176,9 +176,9 @@ impl ReadLine {
         }
 
         match operation {
-            DescribeKey | GenerateRandom | GetPublicKey => Self::Use(call),
+            DescribeKey | GenerateRandom | GetPublicKey => Self::KeyUse(call),
             _ if members.request_parameters.dry_run => Self::Other,
-            _ if operation.uses_material() => Self::Use(call),
+            _ if operation.uses_material() => Self::KeyUse(call),
             _ if call.outcome() == CallOutcome::Served => Self::Regional(call.into_regional(operation)),
             _ => Self::Other,
         }
@@ -449,7 +449,7 @@ mod tests {
     #[test]
     fn calls_are_equal_if_they_differ_only_in_untested_values_and_survive_the_wire() {
         let [one, other_object, other_tenant] = [("a", "1"), ("a", "2"), ("b", "1")].map(|(tenant, object)| {
-            let ReadLine::Use(mut call) =
+            let ReadLine::KeyUse(mut call) =
                 read("Encrypt", &json!({"encryptionContext": {"Tenant": tenant, "object": object}}))
             else {
                 panic!()
@@ -459,7 +459,7 @@ mod tests {
         });
         assert_eq!(one, other_object);
         assert_ne!(one, other_tenant);
-        assert_eq!(ReadLine::parse(&one.to_line()).0, ReadLine::Use(one));
+        assert_eq!(ReadLine::parse(&one.to_line()).0, ReadLine::KeyUse(one));
     }
 
     #[test]

@@ -10,7 +10,7 @@ pub use holes::{Hole, Sequences};
 pub use tail::{TAIL_RECORDS_MAX, Tail, tail, tail_while};
 
 use crate::event::Event;
-use crate::log_files::{BLOCK, LineKind, Lines, LogFiles, Piece, block_of, is_of_piece};
+use crate::log_files::{BLOCK, LineKind, Lines, LogFiles, Segment, block_of, is_of_segment};
 use crate::summary::Question;
 use crate::{CallGroup, Day};
 use filter::Read;
@@ -20,8 +20,8 @@ use kms_types::Timestamp;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 
-/// The work of opening a piece, in lines. It counts towards the bounds of a page, so that a page always ends soon.
-const LINES_PER_PIECE: usize = 50;
+/// The work of opening a segment, in lines. It counts towards the bounds of a page, so that a page always ends soon.
+const LINES_PER_SEGMENT: usize = 50;
 
 /// A record that matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,8 +60,8 @@ pub struct Search {
     files: LogFiles,
     filter: Filter,
     question: Question,
-    /// Pieces that have not been read, oldest first.
-    pieces: VecDeque<Piece>,
+    /// Segments that have not been read, oldest first.
+    segments: VecDeque<Segment>,
     reading: Option<Reading>,
     grouped: Option<Grouped>,
     cursor: Option<Cursor>,
@@ -70,13 +70,13 @@ pub struct Search {
     continuity: Option<Continuity>,
     /// A hole at the start, for the first page.
     first_hole: Option<Hole>,
-    /// The pieces that may have records outside the range, so that their groups do not apply.
-    cut_pieces: Vec<Piece>,
-    /// The last piece of the range.
-    last_piece: Option<Piece>,
+    /// The segments that may have records outside the range, so that their groups do not apply.
+    cut_segments: Vec<Segment>,
+    /// The last segment of the range.
+    last_segment: Option<Segment>,
 }
 
-/// The piece that is being read.
+/// The segment that is being read.
 #[derive(Debug)]
 struct Reading {
     day: Day,
@@ -94,19 +94,19 @@ impl Search {
     pub fn new(files: LogFiles, filter: Filter) -> Self {
         let mut search = Self {
             question: filter.question(),
-            last_piece: files.pieces().last().copied(),
+            last_segment: files.segments().last().copied(),
             files,
             filter,
-            pieces: VecDeque::new(),
+            segments: VecDeque::new(),
             reading: None,
             grouped: None,
             cursor: None,
             unreadable: 0,
             continuity: None,
             first_hole: None,
-            cut_pieces: Vec::new(),
+            cut_segments: Vec::new(),
         };
-        search.pieces = search.wanted(search.files.pieces());
+        search.segments = search.wanted(search.files.segments());
         search
     }
 
@@ -130,24 +130,28 @@ impl Search {
         let files = &search.files;
         let continuity = Continuity::new(files, range);
         if range.last < u64::MAX {
-            let ending =
-                files.pieces().get(files.index_of(range.last)?..=files.last_index_for(range.last)?).unwrap_or_default();
-            search.last_piece = ending.last().copied();
-            search.cut_pieces.extend(ending);
+            let ending = files
+                .segments()
+                .get(files.index_of(range.last)?..=files.last_index_for(range.last)?)
+                .unwrap_or_default();
+            search.last_segment = ending.last().copied();
+            search.cut_segments.extend(ending);
         }
 
-        let first_piece = files.pieces().get(files.index_of(range.first)?).copied();
-        let Some(start) = cursor.or(first_piece.map(Piece::begin)) else {
+        let first_segment = files.segments().get(files.index_of(range.first)?).copied();
+        let Some(start) = cursor.or(first_segment.map(Segment::begin)) else {
             search.first_hole = Some(Hole { records: range, after: None, before: None, is_damage: false });
-            search.cursor = Some(Piece::from(Day::of(Timestamp::default())).begin());
+            search.cursor = Some(Segment::from(Day::of(Timestamp::default())).begin());
             return Ok(search);
         };
-        if first_piece.is_some_and(|piece| start == piece.begin()) {
+        if first_segment.is_some_and(|segment| start == segment.begin()) {
             let first = files.mark_from(start)?;
-            search.cut_pieces.extend(first_piece.filter(|_| first.is_some_and(|it| it.head.sequence < range.first)));
+            search
+                .cut_segments
+                .extend(first_segment.filter(|_| first.is_some_and(|it| it.head.sequence < range.first)));
         }
-        // The oldest pieces may have been removed since the caller has chosen the range or got the cursor.
-        if files.pieces().first().is_none_or(|oldest| start <= oldest.begin()) {
+        // The oldest segments may have been removed since the caller has chosen the range or got the cursor.
+        if files.segments().first().is_none_or(|oldest| start <= oldest.begin()) {
             search.first_hole = continuity.hole(files, start, start, false)?.0;
         }
 
@@ -158,7 +162,7 @@ impl Search {
         Ok(search)
     }
 
-    /// Lets pages have groups of equal calls in place of the records of whole pieces. `tested` are the names in the
+    /// Lets pages have groups of equal calls in place of the records of whole segments. `tested` are the names in the
     /// encryption context whose values must be exact, in lower case. Only a search by time alone can have groups.
     #[must_use]
     pub fn with_groups(mut self, tested: BTreeSet<String>) -> Self {
@@ -216,9 +220,9 @@ impl Search {
                 Step::Passed => lines += 1,
                 Step::Broken(hole) => {
                     page.hole = hole;
-                    lines = lines.saturating_add(LINES_PER_PIECE);
+                    lines = lines.saturating_add(LINES_PER_SEGMENT);
                 }
-                Step::Turned if self.cursor != before => lines = lines.saturating_add(LINES_PER_PIECE),
+                Step::Turned if self.cursor != before => lines = lines.saturating_add(LINES_PER_SEGMENT),
                 // Not counted, because otherwise a page might end without progress.
                 Step::Turned => {}
                 Step::Ended => {
@@ -230,12 +234,12 @@ impl Search {
         Ok(page)
     }
 
-    /// Takes the groups of the next pieces, if the search wants them and they have some. Returns whether groups wait.
+    /// Takes the groups of the next segments, if the search wants them and they have some. Returns whether groups wait.
     fn collect_groups(&mut self) -> io::Result<bool> {
         let Some(grouped) = &mut self.grouped else { return Ok(false) };
         if self.reading.is_none()
             && !grouped.has_waiting()
-            && let Some(end) = grouped.collect(&self.files, &self.question, &mut self.pieces, &self.cut_pieces)?
+            && let Some(end) = grouped.collect(&self.files, &self.question, &mut self.segments, &self.cut_segments)?
         {
             self.cursor = Some(end);
             self.skip();
@@ -253,16 +257,16 @@ impl Search {
         }
     }
 
-    /// Processes the next line, or turns to the next block or piece.
+    /// Processes the next line, or turns to the next block or segment.
     fn step(&mut self) -> io::Result<Step> {
-        let next_piece = self.pieces.front().map(|piece| piece.begin());
+        let next_segment = self.segments.front().map(|segment| segment.begin());
         let error = match self.step_or_fail() {
             Ok(step) => return Ok(step),
             Err(error) => error,
         };
 
-        let in_piece = self.reading.as_ref().map(|it| Cursor { day: it.day, offset: it.lines.position() });
-        match in_piece.or(next_piece) {
+        let in_segment = self.reading.as_ref().map(|it| Cursor { day: it.day, offset: it.lines.position() });
+        match in_segment.or(next_segment) {
             Some(at) => self.pass_error(at, error).map(Step::Broken),
             None => Err(error),
         }
@@ -270,12 +274,12 @@ impl Search {
 
     fn step_or_fail(&mut self) -> io::Result<Step> {
         let Some(Reading { day, lines, block, blocks }) = &mut self.reading else {
-            let Some(piece) = self.pieces.pop_front() else { return Ok(Step::Ended) };
-            self.open(piece, piece.start)?;
+            let Some(segment) = self.segments.pop_front() else { return Ok(Step::Ended) };
+            self.open(segment, segment.start)?;
             return Ok(Step::Turned);
         };
         let Some(line) = lines.next_line()? else {
-            let is_last_block = *block + 1 >= lines.piece_length()?.div_ceil(BLOCK);
+            let is_last_block = *block + 1 >= lines.segment_length()?.div_ceil(BLOCK);
             let next = blocks.next();
             let skips_lines = next.map_or(!is_last_block, |next| next != *block + 1);
             match next {
@@ -283,7 +287,7 @@ impl Search {
                     *block = next;
                     lines.enter_block(next, 0)?;
                 }
-                None => self.leave_piece(),
+                None => self.leave_segment(),
             }
             if skips_lines {
                 self.skip();
@@ -292,7 +296,7 @@ impl Search {
         };
         // An incomplete line is being written. The next search reads it.
         if line.kind == LineKind::Unfinished {
-            self.leave_piece();
+            self.leave_segment();
             return Ok(Step::Turned);
         }
 
@@ -330,9 +334,9 @@ impl Search {
         self.pass_hole(start, continues_at, true).map(Step::Broken)
     }
 
-    /// Continues after a piece or block that is damaged or was removed. Only a search within a range does that.
+    /// Continues after a segment or block that is damaged or was removed. Only a search within a range does that.
     fn pass_error(&mut self, at: Cursor, error: io::Error) -> io::Result<Option<Hole>> {
-        if self.continuity.is_none() || !is_of_piece(&error) {
+        if self.continuity.is_none() || !is_of_segment(&error) {
             return Err(error);
         }
         let later = Cursor { offset: at.offset.saturating_add(1), ..at };
@@ -356,13 +360,13 @@ impl Search {
 
     /// Continues with the line at a position.
     fn turn_to(&mut self, cursor: Cursor) -> io::Result<()> {
-        self.pieces = self.wanted(self.files.pieces_from(cursor));
+        self.segments = self.wanted(self.files.segments_from(cursor));
         self.reading = None;
         self.cursor = Some(cursor);
         self.skip();
 
-        match self.pieces.pop_front_if(|piece| piece.begin() < cursor) {
-            Some(piece) => self.open(piece, cursor.offset),
+        match self.segments.pop_front_if(|segment| segment.begin() < cursor) {
+            Some(segment) => self.open(segment, cursor.offset),
             None => Ok(()),
         }
     }
@@ -370,41 +374,45 @@ impl Search {
     /// The same for a search within a range. If the next wanted block is damaged, the next step meets that damage again.
     fn turn_to_intact(&mut self, cursor: Cursor) -> io::Result<()> {
         match self.turn_to(cursor) {
-            Err(error) if is_of_piece(&error) && self.reading.is_some() => Ok(()),
+            Err(error) if is_of_segment(&error) && self.reading.is_some() => Ok(()),
             other => other,
         }
     }
 
-    /// Returns those of some pieces that can have wanted records. A record is never in the file of a day before its own.
-    fn wanted(&self, pieces: &[Piece]) -> VecDeque<Piece> {
+    /// Returns those of some segments that can have wanted records. A record is never in the file of a day before its own.
+    fn wanted(&self, segments: &[Segment]) -> VecDeque<Segment> {
         let first_day = self.filter.from.map(Day::of);
-        pieces.iter().copied().filter(|piece| Some(piece.day) >= first_day && Some(*piece) <= self.last_piece).collect()
+        segments
+            .iter()
+            .copied()
+            .filter(|segment| Some(segment.day) >= first_day && Some(*segment) <= self.last_segment)
+            .collect()
     }
 
-    /// Begins to read the blocks of a piece that can match, from the line at an offset on.
-    fn open(&mut self, piece: Piece, offset: u64) -> io::Result<()> {
-        let Some((mut lines, mut blocks)) = self.files.blocks(piece, &self.question)? else {
+    /// Begins to read the blocks of a segment that can match, from the line at an offset on.
+    fn open(&mut self, segment: Segment, offset: u64) -> io::Result<()> {
+        let Some((mut lines, mut blocks)) = self.files.blocks(segment, &self.question)? else {
             if self.continuity.is_some() {
                 return Err(io::ErrorKind::NotFound.into());
             }
-            self.leave_piece();
+            self.leave_segment();
             return Ok(());
         };
 
-        blocks.retain(|block| *block >= block_of(offset - piece.start));
+        blocks.retain(|block| *block >= block_of(offset - segment.start));
         let mut blocks = blocks.into_iter();
         let first = blocks.next();
         if first != Some(0) {
             self.skip();
         }
         let Some(block) = first else {
-            self.leave_piece();
+            self.leave_segment();
             return Ok(());
         };
 
         // The reading comes first, so that it shows where an error is.
         let entered = lines.enter_block(block, offset);
-        self.reading = Some(Reading { day: piece.day, lines, block, blocks });
+        self.reading = Some(Reading { day: segment.day, lines, block, blocks });
         entered
     }
 
@@ -417,13 +425,13 @@ impl Search {
 
     fn end(&mut self) {
         self.reading = None;
-        self.pieces.clear();
+        self.segments.clear();
     }
 
-    fn leave_piece(&mut self) {
+    fn leave_segment(&mut self) {
         self.reading = None;
-        // Only the last piece can grow.
-        if let Some(next) = self.pieces.front() {
+        // Only the last segment can grow.
+        if let Some(next) = self.segments.front() {
             self.cursor = Some(next.begin());
         }
     }
@@ -433,7 +441,7 @@ impl Search {
 enum Step {
     Found(Box<Found>),
     Passed,
-    /// No complete line: the end of a block or piece, or the beginning of the next.
+    /// No complete line: the end of a block or segment, or the beginning of the next.
     Turned,
     /// The search has passed damage, which may have taken records of its range.
     Broken(Option<Hole>),

@@ -1,8 +1,8 @@
 //! The space on a volume that holds audit logs, and the forecast of when it is full.
 //!
-//! Free space does not fall evenly. A log grows in plain pieces, each of which shrinks when it is compressed, and
-//! retention removes old pieces. Other programs add a file now and then. So a period counts as a trend only if each of
-//! its halves has lost more space than the open pieces can explain, and the loss has not stopped since.
+//! Free space does not fall evenly. A log grows in plain segments, each of which shrinks when it is compressed, and
+//! retention removes old segments. Other programs add a file now and then. So a period counts as a trend only if each of
+//! its halves has lost more space than the open segments can explain, and the loss has not stopped since.
 
 use crate::Retention;
 use std::io;
@@ -83,9 +83,9 @@ impl SpaceHistory {
     #[must_use]
     pub fn forecast(&self, logs: usize) -> Option<SpaceForecast> {
         let latest = self.samples.last()?;
-        let piece = Retention::default().piece_bytes(latest.space.size);
-        // A log has its open piece, and for a moment the one before it.
-        let swing = 2.0 * piece as f64 * logs as f64;
+        let segment = Retention::default().segment_bytes(latest.space.size);
+        // A log has its open segment, and for a moment the one before it.
+        let swing = 2.0 * segment as f64 * logs as f64;
 
         // The period with the highest proven rate decides. That is a long one, unless the load has risen.
         let trends = (0..self.samples.len()).filter_map(|start| Trend::of(self.samples.get(start..)?, swing));
@@ -99,12 +99,12 @@ impl SpaceHistory {
 struct Trend {
     /// The rate of the slower half of the period.
     rate: f64,
-    /// What is left of that rate without the share that open pieces may have in it.
+    /// What is left of that rate without the share that open segments may have in it.
     proven_rate: f64,
 }
 
 impl Trend {
-    /// Returns the trend from the first sample to the last. `swing` is the most by which open pieces move free space.
+    /// Returns the trend from the first sample to the last. `swing` is the most by which open segments move free space.
     fn of(samples: &[Sample], swing: f64) -> Option<Self> {
         let first = samples.first()?;
         let last = samples.last()?;

@@ -1,11 +1,11 @@
-//! The summary of a closed piece: what each of its blocks contains, so that a search skips most blocks, and its calls in
+//! The summary of a closed segment: what each of its blocks contains, so that a search skips most blocks, and its calls in
 //! groups, so that a forecast reads few records.
 //!
 //! A summary follows from the records alone. It is a file of its own, which can be deleted and is then built again.
 //! Readers ignore one that is damaged, or of another version or length, and read the records.
 //!
 //! ```text
-//! header   "MASUMM02" (8)   length of the piece, earliest time, latest time, place of the calls (8 each)   check (8)
+//! header   "MASUMM02" (8)   length of the segment, earliest time, latest time, place of the calls (8 each)   check (8)
 //! blocks   a Zstandard frame; for each block: earliest time, latest time, length of its filter (8 each), the filter
 //! calls    a Zstandard frame (`calls.rs`), unless the calls differ too much
 //! ```
@@ -14,7 +14,7 @@
 //! version, because verification builds each summary again and compares.
 //!
 //! Archives and mirrors keep summaries of version 01. Searches use their blocks, and verification checks them. Their groups
-//! do not distinguish calls such as `CreateGrant` and `ListAliases`, so a forecast reads those pieces record by record.
+//! do not distinguish calls such as `CreateGrant` and `ListAliases`, so a forecast reads those segments record by record.
 
 mod bloom;
 mod building;
@@ -26,7 +26,7 @@ pub use calls::CallGroup;
 pub(crate) use calls::Calls;
 pub(crate) use terms::{Question, Term};
 
-use crate::log_files::{BLOCK, LogFiles, Piece};
+use crate::log_files::{BLOCK, LogFiles, Segment};
 use crate::volume::FileFrom;
 use crate::{RECORD_BYTES_MAX, VolumeFile};
 use kms_types::Timestamp;
@@ -103,7 +103,7 @@ impl Times {
 #[derive(Clone, Copy, Debug)]
 struct Header {
     version: Version,
-    piece_length: u64,
+    segment_length: u64,
     times: Times,
     /// Offset of the calls in the file; zero if there are none.
     calls_at: u64,
@@ -111,7 +111,7 @@ struct Header {
 
 impl Header {
     fn to_bytes(self) -> Vec<u8> {
-        let numbers = [self.piece_length, self.times.earliest, self.times.latest, self.calls_at];
+        let numbers = [self.segment_length, self.times.earliest, self.times.latest, self.calls_at];
         let mut bytes = [self.version.tag().as_slice(), numbers.map(u64::to_le_bytes).as_flattened()].concat();
         let check = Sha256::digest(&bytes);
         bytes.extend(check.iter().take(8));
@@ -124,14 +124,14 @@ impl Header {
         file.read_at(&mut bytes, 0)?;
         let &[tag, length, earliest, latest, calls_at, _] = bytes.as_chunks::<8>().0 else { return Ok(None) };
         let Some(version) = Version::of(tag) else { return Ok(None) };
-        let [piece_length, earliest, latest, calls_at] = [length, earliest, latest, calls_at].map(u64::from_le_bytes);
+        let [segment_length, earliest, latest, calls_at] = [length, earliest, latest, calls_at].map(u64::from_le_bytes);
 
-        let header = Self { version, piece_length, times: Times { earliest, latest }, calls_at };
+        let header = Self { version, segment_length, times: Times { earliest, latest }, calls_at };
         Ok((header.to_bytes() == bytes).then_some(header))
     }
 }
 
-/// The summary that a piece has.
+/// The summary that a segment has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stored {
     Fingerprint(Version, [u8; 32]),
@@ -156,29 +156,29 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    /// Opens the summary of a piece with this length; `None` if there is no such summary.
+    /// Opens the summary of a segment with this length; `None` if there is no such summary.
     ///
     /// # Errors
     /// When its file cannot be read.
-    pub(crate) fn open(files: &LogFiles, piece: Piece, piece_length: u64) -> io::Result<Option<Self>> {
-        let Some(file) = files.open_summary(piece)? else { return Ok(None) };
-        let header = Header::read(&*file)?.filter(|header| header.piece_length == piece_length);
+    pub(crate) fn open(files: &LogFiles, segment: Segment, segment_length: u64) -> io::Result<Option<Self>> {
+        let Some(file) = files.open_summary(segment)? else { return Ok(None) };
+        let header = Header::read(&*file)?.filter(|header| header.segment_length == segment_length);
         Ok(header.map(|header| Self { file: file.into(), header }))
     }
 
-    /// Returns what verification compares for a piece with this length; `None` if it has no summary of a known version.
+    /// Returns what verification compares for a segment with this length; `None` if it has no summary of a known version.
     ///
     /// # Errors
     /// When its file cannot be read.
-    pub(crate) fn stored(files: &LogFiles, piece: Piece, piece_length: u64) -> io::Result<Option<Stored>> {
-        let Some(file) = files.open_summary(piece)? else { return Ok(None) };
+    pub(crate) fn stored(files: &LogFiles, segment: Segment, segment_length: u64) -> io::Result<Option<Stored>> {
+        let Some(file) = files.open_summary(segment)? else { return Ok(None) };
         let mut tag = [0; 8];
         file.read_at(&mut tag, 0)?;
         if Version::of(tag).is_none() && tag.starts_with(TAG_WITHOUT_VERSION) {
             return Ok(None);
         }
 
-        let header = Header::read(&*file)?.filter(|header| header.piece_length == piece_length);
+        let header = Header::read(&*file)?.filter(|header| header.segment_length == segment_length);
         let Some(header) = header else { return Ok(Some(Stored::Damaged)) };
         let fingerprint = Self { file: file.into(), header }.fingerprint()?;
         Ok(Some(fingerprint.map_or(Stored::Damaged, |fingerprint| Stored::Fingerprint(header.version, fingerprint))))
@@ -201,7 +201,7 @@ impl Summary {
         self.read_frame(HEADER_BYTES as u64, |frame| {
             let mut blocks = Vec::new();
             let mut filter = Vec::new();
-            for block in 0..self.header.piece_length.div_ceil(BLOCK) {
+            for block in 0..self.header.segment_length.div_ceil(BLOCK) {
                 let times = Times { earliest: read_number(frame)?, latest: read_number(frame)? };
                 let filter_length = read_number(frame)?.min(FILTER_BYTES_MAX);
                 filter.resize(usize::try_from(filter_length).map_err(io::Error::other)?, 0);
@@ -215,7 +215,7 @@ impl Summary {
         })
     }
 
-    /// Returns the calls of the piece, if it has them in groups and is completely within the question's period.
+    /// Returns the calls of the segment, if it has them in groups and is completely within the question's period.
     ///
     /// # Errors
     /// When its file cannot be read.
@@ -228,10 +228,10 @@ impl Summary {
 
     /// Returns the fingerprint of everything that readers take from the summary; `None` if it is damaged.
     fn fingerprint(&self) -> io::Result<Option<[u8; 32]>> {
-        let Header { piece_length, times, calls_at, .. } = self.header;
+        let Header { segment_length, times, calls_at, .. } = self.header;
         let mut fingerprint = Fingerprint::default();
 
-        let bytes_max = (piece_length.div_ceil(BLOCK) + 1).saturating_mul(FILTER_BYTES_MAX);
+        let bytes_max = (segment_length.div_ceil(BLOCK) + 1).saturating_mul(FILTER_BYTES_MAX);
         let copy = |frame: &mut dyn Read| io::copy(&mut frame.take(bytes_max), &mut fingerprint);
         if self.read_frame(HEADER_BYTES as u64, copy)?.is_none() {
             return Ok(None);

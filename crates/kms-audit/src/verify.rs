@@ -4,14 +4,14 @@
 //! from some record to its end. Checkpoints and known heads do.
 
 use crate::log_files::content::Content;
-use crate::log_files::{Lines, LogFiles, Piece};
+use crate::log_files::{Lines, LogFiles, Segment};
 use crate::{Chain, Day, Head, LogName, RecordHash, SignedArchiveNote, SignedCheckpoint, Verifier};
 use archived::Archived;
 use breaks::Losses;
 use claims::Claims;
 use kms_types::RegionName;
 use missing::Missing;
-use pieces::{Judged, Progress, Sealed};
+use segments::{Judged, Progress, Sealed};
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::mpsc::Receiver;
@@ -22,13 +22,13 @@ mod claims;
 mod finding;
 pub(crate) mod merges;
 mod missing;
-mod pieces;
+mod segments;
 
 pub use archived::UnreadDays;
 pub use breaks::{BreakReason, DeclaredBreak, Loss, ended_by};
 pub use finding::{Finding, Flaw};
 pub use merges::MERGE_COMPONENT;
-pub(crate) use pieces::Wanted;
+pub(crate) use segments::Wanted;
 
 /// Most findings that are listed. Further ones are only counted.
 const FINDINGS_MAX: usize = 10_000;
@@ -58,7 +58,7 @@ pub struct Evidence<'a> {
     pub breaks: &'a [DeclaredBreak],
     /// The break that ended the log, if the files belong to a former log ([`ended_by`]).
     pub ended_by: Option<&'a DeclaredBreak>,
-    /// Notes of removed pieces. The records must agree with them, and they replace the pieces whose files are missing.
+    /// Notes of removed segments. The records must agree with them, and they replace the segments whose files are missing.
     pub archived: &'a [SignedArchiveNote],
     /// Checks signatures.
     pub verifier: &'a dyn Verifier,
@@ -112,7 +112,7 @@ impl Report {
     /// Adds a finding that is in no file.
     pub(crate) fn add(&mut self, sequence: Option<u64>, flaw: Flaw) {
         self.findings_total += 1;
-        self.findings.push(Finding { piece: None, line: None, sequence, flaw });
+        self.findings.push(Finding { segment: None, line: None, sequence, flaw });
     }
 }
 
@@ -129,7 +129,7 @@ pub fn verify(files: &LogFiles, evidence: &Evidence<'_>) -> io::Result<Report> {
 /// A line of a log's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
-    piece: Piece,
+    segment: Segment,
     /// From one; zero where no line was read.
     line: u64,
 }
@@ -177,7 +177,7 @@ impl<'a> Verification<'a> {
         let (claims, losses, archived) =
             (Claims::new(log, evidence), Losses::new(evidence), Archived::new(log, evidence));
         // No line was read yet, so no finding has this position.
-        let place = Place { piece: Day::of(kms_types::Timestamp::default()).into(), line: 0 };
+        let place = Place { segment: Day::of(kms_types::Timestamp::default()).into(), line: 0 };
         Self {
             chain,
             claims,
@@ -199,30 +199,32 @@ impl<'a> Verification<'a> {
         mut each: impl FnMut(&[u8], Head),
     ) -> io::Result<()> {
         for flaw in self.archived.compare_with(files) {
-            self.report(Finding { piece: None, line: None, sequence: None, flaw });
+            self.report(Finding { segment: None, line: None, sequence: None, flaw });
         }
 
-        pieces::read_in_parallel(files, wanted, |piece, results| match self.take_piece(piece, results, &mut each) {
-            // A running Region or mirror removes old pieces at any time, after it has written their note.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                if self.archived.add_note_of(piece, &files.notes()?) { Ok(()) } else { Err(error) }
+        segments::read_in_parallel(files, wanted, |segment, results| {
+            match self.take_segment(segment, results, &mut each) {
+                // A running Region or mirror removes old segments at any time, after it has written their note.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    if self.archived.add_note_of(segment, &files.notes()?) { Ok(()) } else { Err(error) }
+                }
+                Err(error) => self.unreadable(segment, error),
+                Ok(()) => Ok(()),
             }
-            Err(error) => self.unreadable(piece, error),
-            Ok(()) => Ok(()),
         })?;
 
         self.pass_unread(self.archived.last_unread().saturating_add(1));
         Ok(())
     }
 
-    /// Takes the lines of one piece from its thread.
-    fn take_piece(
+    /// Takes the lines of one segment from its thread.
+    fn take_segment(
         &mut self,
-        piece: Piece,
+        segment: Segment,
         results: Receiver<Progress>,
         each: &mut dyn FnMut(&[u8], Head),
     ) -> io::Result<()> {
-        self.place = Place { piece, line: 0 };
+        self.place = Place { segment, line: 0 };
         let findings_before = self.report.findings_total;
         for progress in results {
             let lines = match progress {
@@ -230,7 +232,7 @@ impl<'a> Verification<'a> {
                 Progress::Ended(has_right_summary) => {
                     // The summary of altered records differs too, and that is no further finding.
                     if !has_right_summary? && self.report.findings_total == findings_before {
-                        self.find_at(Place { piece, line: 0 }, None, Flaw::Summary);
+                        self.find_at(Place { segment, line: 0 }, None, Flaw::Summary);
                     }
                     return Ok(());
                 }
@@ -244,18 +246,18 @@ impl<'a> Verification<'a> {
                 }
             }
         }
-        Err(io::Error::other("the thread that reads a piece has ended early"))
+        Err(io::Error::other("the thread that reads a segment has ended early"))
     }
 
-    /// Reads one piece, and passes its unaltered records to `each` until that returns `Break`.
-    pub(crate) fn read_piece(
+    /// Reads one segment, and passes its unaltered records to `each` until that returns `Break`.
+    pub(crate) fn read_segment(
         &mut self,
-        piece: Piece,
+        segment: Segment,
         content: Content,
         each: &mut dyn FnMut(&[u8], Head) -> ControlFlow<()>,
     ) -> io::Result<ControlFlow<()>> {
-        self.place = Place { piece, line: 0 };
-        let mut lines = Lines::new(content, piece.start);
+        self.place = Place { segment, line: 0 };
+        let mut lines = Lines::new(content, segment.start);
         while let Some(line) = lines.next_line()? {
             let head = self.line(Judged::of(&self.chain, &line));
             if head.is_some_and(|head| each(line.bytes, head).is_break()) {
@@ -265,27 +267,27 @@ impl<'a> Verification<'a> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Reports a compressed piece that cannot be decompressed, as a finding.
+    /// Reports a compressed segment that cannot be decompressed, as a finding.
     ///
     /// # Errors
     /// Any other error of reading.
-    pub(crate) fn unreadable(&mut self, piece: Piece, error: io::Error) -> io::Result<()> {
+    pub(crate) fn unreadable(&mut self, segment: Segment, error: io::Error) -> io::Result<()> {
         if error.kind() != io::ErrorKind::InvalidData {
             return Err(error);
         }
-        let line = if self.place.piece == piece { self.place.line } else { 0 };
-        self.find_at(Place { piece, line: line + 1 }, self.next, Flaw::Unreadable { reason: error.to_string() });
+        let line = if self.place.segment == segment { self.place.line } else { 0 };
+        self.find_at(Place { segment, line: line + 1 }, self.next, Flaw::Unreadable { reason: error.to_string() });
         Ok(())
     }
 
-    /// Passes the records before `until` that only notes describe, because their pieces are not among the files.
+    /// Passes the records before `until` that only notes describe, because their segments are not among the files.
     fn pass_unread(&mut self, until: u64) {
         let place = self.place;
         while let Some(noted) = self.archived.next_unread(self.next, until) {
             let day = noted.day;
             let first = self.next.unwrap_or_default().max(day.first);
             let last = day.last.sequence.min(until - 1);
-            self.place = Place { piece: day.first_piece(), line: 0 };
+            self.place = Place { segment: day.first_segment(), line: 0 };
             if first == day.first {
                 self.is_due(first, &day.previous);
                 if day.findings > 0 {
@@ -345,11 +347,11 @@ impl<'a> Verification<'a> {
     /// Processes an unaltered record. Reports it if it is not at its position.
     fn genuine(&mut self, sealed: &Sealed) -> Option<Head> {
         let sequence = sealed.sequence;
-        // A note describes whole pieces, never for records within one.
+        // A note describes whole segments, never for records within one.
         if self.place.line == 1 {
             self.pass_unread(sequence);
         }
-        if sealed.day != self.place.piece.day {
+        if sealed.day != self.place.segment.day {
             self.find(Some(sequence), Flaw::OtherDay { day: sealed.day });
         }
         if !self.is_due(sequence, &sealed.previous) {
@@ -411,10 +413,10 @@ impl<'a> Verification<'a> {
         self.find_at(self.place, sequence, flaw);
     }
 
-    /// Reports a flaw in a line, or in a piece as a whole.
+    /// Reports a flaw in a line, or in a segment as a whole.
     fn find_at(&mut self, place: Place, sequence: Option<u64>, flaw: Flaw) {
-        let Place { piece, line } = place;
-        self.report(Finding { piece: Some(piece), line: (line > 0).then_some(line), sequence, flaw });
+        let Place { segment, line } = place;
+        self.report(Finding { segment: Some(segment), line: (line > 0).then_some(line), sequence, flaw });
     }
 
     fn report(&mut self, finding: Finding) {
@@ -434,22 +436,22 @@ impl<'a> Verification<'a> {
         self.report.losses = losses;
         let (known, flaws) = self.claims.beyond(end);
         for (sequence, flaw) in not_lost.into_iter().chain(flaws) {
-            self.report(Finding { piece: None, line: None, sequence: Some(sequence), flaw });
+            self.report(Finding { segment: None, line: None, sequence: Some(sequence), flaw });
         }
         // A loss does not excuse records that were archived.
         if let Some(to) = self.archived.last_noted().filter(|to| *to >= end) {
             let flaw = Flaw::CutOff { from: end, to: known.map_or(to, |known| known.max(to)) };
-            self.report(Finding { piece: None, line: None, sequence: Some(end), flaw });
+            self.report(Finding { segment: None, line: None, sequence: Some(end), flaw });
         } else if let Some(to) = known {
             if let Some(loss) = self.losses.of_the_end(end, to) {
                 self.report.losses.push(loss);
             } else {
                 let flaw = Flaw::CutOff { from: end, to };
-                self.report(Finding { piece: None, line: None, sequence: Some(end), flaw });
+                self.report(Finding { segment: None, line: None, sequence: Some(end), flaw });
             }
         }
         (self.report.checkpoints, self.report.countersigned_to) = self.claims.agreed();
-        self.report.findings.sort_by_key(|finding| (finding.piece.is_none(), finding.piece, finding.line));
+        self.report.findings.sort_by_key(|finding| (finding.segment.is_none(), finding.segment, finding.line));
         self.report
     }
 }

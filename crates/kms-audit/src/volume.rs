@@ -65,7 +65,7 @@ pub trait Volume: Send + Sync + fmt::Debug {
     /// Any error of the system.
     fn sync_names(&self) -> io::Result<()>;
 
-    /// Returns how many pieces one reader may read at the same time.
+    /// Returns how many segments one reader may read at the same time.
     fn parallel_reads(&self) -> usize {
         usize::MAX
     }

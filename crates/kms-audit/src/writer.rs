@@ -1,7 +1,7 @@
 //! The writer: one thread that owns the log, chains records in the order of their arrival, and reports each one once it
 //! is on stable storage. Records that arrive during a sync share the next one.
 
-mod closed_pieces;
+mod closed_segments;
 mod derived;
 mod engine;
 mod error;
@@ -10,13 +10,13 @@ pub(crate) mod head_note;
 mod journal;
 mod opening;
 mod options;
-mod piece_file;
 mod removal;
+mod removal_lock;
 mod reserve;
+mod segment_file;
 mod shared;
 mod taken;
 mod trouble;
-mod turns;
 
 pub use error::{AuditError, Damage, OpenError};
 pub use options::{Unrecordable, WriterOptions, WriterPorts};
@@ -25,8 +25,9 @@ pub use shared::{LogState, WriterStatus};
 pub use taken::TakenFiles;
 
 use crate::{Cursor, Head, KeyRequest, LogFiles, LogName, ReadTo, Record, Retention};
-use closed_pieces::ClosedPieces;
+use closed_segments::ClosedSegments;
 use engine::Engine;
+use removal_lock::RemovalLock;
 use shared::Shared;
 use std::fmt;
 use std::io;
@@ -36,7 +37,6 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
-use turns::Turns;
 
 /// Most records that wait for the disk. Further requests are refused, because the disk is too slow for them.
 const QUEUE_RECORDS_MAX: usize = 4096;
@@ -68,8 +68,8 @@ pub enum Priority {
 /// What the writer's thread is asked to do.
 enum Message {
     Record(Pending),
-    /// Close the open piece, and send the outcome.
-    ClosePiece(SyncSender<io::Result<()>>),
+    /// Close the open segment, and send the outcome.
+    CloseSegment(SyncSender<io::Result<()>>),
     /// End the log.
     Stop,
 }
@@ -98,14 +98,14 @@ pub struct AuditLog {
     queue: SyncSender<Message>,
     writer: Thread,
     /// What [`Self::close`] ends.
-    running: Mutex<(Option<JoinHandle<()>>, Option<ClosedPieces>)>,
+    running: Mutex<(Option<JoinHandle<()>>, Option<ClosedSegments>)>,
     is_closed: AtomicBool,
     shared: Arc<Shared>,
     unrecordable: Unrecordable,
     deadline: Duration,
     compresses: bool,
     retention: Retention,
-    turns: Turns,
+    removal_lock: RemovalLock,
     before_removal: OnceLock<BeforeRemoval>,
 }
 
@@ -146,12 +146,12 @@ impl AuditLog {
             deadline: options.deadline,
             compresses: options.compress_closed_days,
             retention: options.retention,
-            turns: Turns::default(),
+            removal_lock: RemovalLock::default(),
             before_removal: OnceLock::new(),
         };
 
         let volume = Arc::clone(&opened.ports.volume);
-        let closed = ClosedPieces::start(volume, log, opened.compresses, Arc::clone(&opened.shared.closing));
+        let closed = ClosedSegments::start(volume, log, opened.compresses, Arc::clone(&opened.shared.closing));
         let closed = closed.map_err(OpenError::io("start the thread that compresses the log"))?;
         opened.running.get_mut().unwrap_or_else(PoisonError::into_inner).1 = Some(closed);
         Ok(opened)
@@ -241,11 +241,12 @@ impl AuditLog {
     /// Writes the waiting records, stores that the log ended normally, and ends the thread.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
-        let (writer, closed_pieces) = std::mem::take(&mut *self.running.lock().unwrap_or_else(PoisonError::into_inner));
-        // This comes before the writer releases the lock of the log, because the next process compresses closed pieces
+        let (writer, closed_segments) =
+            std::mem::take(&mut *self.running.lock().unwrap_or_else(PoisonError::into_inner));
+        // This comes before the writer releases the lock of the log, because the next process compresses closed segments
         // too.
-        if let Some(mut closed_pieces) = closed_pieces {
-            closed_pieces.stop();
+        if let Some(mut closed_segments) = closed_segments {
+            closed_segments.stop();
         }
         // A callback can be the last owner. It runs on the writer's thread, which ends when the queue is dropped.
         if let Some(writer) = writer.filter(|_| self.writer.id() != thread::current().id()) {
@@ -286,7 +287,7 @@ fn run(waiting: &Receiver<Message>, mut engine: Engine, shared: &Shared, interva
                 }
             }
             // After its deadline, the caller has no receiver any more.
-            Ok(Message::ClosePiece(done)) => done.send(engine.close_piece()).unwrap_or_default(),
+            Ok(Message::CloseSegment(done)) => done.send(engine.close_segment()).unwrap_or_default(),
             Err(RecvTimeoutError::Timeout) if is_settled => engine.tick(),
             Err(RecvTimeoutError::Timeout) => {}
             Ok(Message::Stop) | Err(RecvTimeoutError::Disconnected) => return engine.stop(),

@@ -53,8 +53,7 @@ impl RegionApis {
             let mut endpoint = Endpoint::new(region, url_of(operator, settings, region).await?, &tls, agent)?;
             let probed = endpoint.caller().probe().await;
             if let Err(reason) = probed {
-                let hint =
-                    format!("--endpoint {region}=URL names another address, and AWS_CA_BUNDLE further authorities");
+                let hint = format!("--endpoint {region}=URL names another address, and AWS_CA_BUNDLE further CAs");
                 apis.failures.insert(region.clone(), unavailable(format!("{reason}; {hint}")));
                 continue;
             }

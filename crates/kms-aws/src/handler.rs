@@ -385,7 +385,7 @@ impl Api {
         operation.run(&self.service, &caller, &again, &form, &mut request.record).await
     }
 
-    /// Authenticates a request to an address of a service, stores the caller in the record, and waits for its turn.
+    /// Authenticates a request to an address of a service, stores the caller in the record, and waits for a slot.
     async fn admit(
         &self,
         service: AwsService,
@@ -401,23 +401,23 @@ impl Api {
         }
         let Gate { principals, clock, .. } = &self.gate;
         let identity = self.gate.verifier(service).verify(principals, parts, body, clock.now())?;
-        self.take_turn(identity, request).await
+        self.take_slot(identity, request).await
     }
 
-    /// Authenticates a request by the token of an identity provider, stores the caller in the record, and waits for its turn.
+    /// Authenticates a request by the token of an identity provider, stores the caller in the record, and waits for a slot.
     async fn admit_token(&self, form: &Form, request: &mut InProgress) -> Result<Caller, StsFault> {
         request.outcome.operation = Some(ApiOperation::Sts(StsOperation::AssumeRoleWithWebIdentity));
         let token = WebIdentityRequest::read(form)?;
         request.record.parameters = token.shown();
         let identity = token.authenticate(&self.gate.principals, self.gate.clock.now()).await?;
-        Ok(self.take_turn(Arc::new(identity), request).await?)
+        Ok(self.take_slot(Arc::new(identity), request).await?)
     }
 
-    /// Stores the authenticated principal, and returns it as the caller of this request once it has its turn.
-    async fn take_turn(&self, identity: Arc<Identity>, request: &mut InProgress) -> Result<Caller, WireError> {
+    /// Stores the authenticated principal, and returns it as the caller of this request once it has a slot.
+    async fn take_slot(&self, identity: Arc<Identity>, request: &mut InProgress) -> Result<Caller, WireError> {
         request.outcome.principal = Some(Arc::clone(&identity.arn));
         let caller = request.record.authenticated(identity);
-        self.service.take_turn(&caller, request.lane).await.map_err(|_throttled| WireError::Throttled)?;
+        self.service.take_slot(&caller, request.lane).await.map_err(|_throttled| WireError::Throttled)?;
         Ok(caller)
     }
 }

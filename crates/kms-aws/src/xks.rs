@@ -140,7 +140,7 @@ impl Xks {
             Ok((record.authenticated(identity), body))
         });
         if let Ok((caller, _)) = &admitted {
-            self.service.take_turn(caller, Lane::Immediate).await?;
+            self.service.take_slot(caller, Lane::Immediate).await?;
         }
         // The record of a wrong path names the signer too.
         let (call, (caller, body)) = (call?, admitted?);

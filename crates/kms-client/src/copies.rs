@@ -175,7 +175,9 @@ impl PlannedLoss {
 
     /// Returns the lines of a plan that say what is lost, each with its label.
     pub(crate) fn facts(&self) -> Vec<(&'static str, String)> {
-        let mut facts = vec![("Would be lost", list(&self.named(|key| key.lost && key.unknown_regions.is_empty())))];
+        let lost = self.named(|key| key.lost && key.unknown_regions.is_empty());
+        let lost = if lost.is_empty() { "no multi-Region key".to_owned() } else { list(&lost) };
+        let mut facts = vec![("Would be lost", lost)];
         let unknown = self.named(|key| key.lost && !key.unknown_regions.is_empty());
         if !unknown.is_empty() {
             facts.push(("May be lost", format!("{}; their other Regions do not answer", list(&unknown))));

@@ -197,6 +197,11 @@ impl Plan {
     /// Returns the plan as labelled lines.
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let none = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(", ") };
+        let primary = ("Primary now", format!("{} (epoch {})", self.from_region, self.epoch));
+        if self.from_region == self.to_region {
+            return vec![("Key", self.key_id.clone()), primary, ("Obstacles", none(&self.obstacles))];
+        }
+
         let (applied, committed) = (self.target_applied_index, self.committed_index);
         let caught_up = if applied >= committed { "yes" } else { "not yet" };
         let staged = if self.staged_material_id.is_empty() { "none" } else { "yes; the new primary finishes it" };
@@ -204,7 +209,7 @@ impl Plan {
         let mut facts = vec![
             ("Key", self.key_id.clone()),
             aliases,
-            ("Primary now", format!("{} (epoch {})", self.from_region, self.epoch)),
+            primary,
             ("Primary then", format!("{} (epoch {})", self.to_region, self.epoch.saturating_add(1))),
             ("Unreachable", none(&self.unreachable_regions)),
             ("Caught up", format!("{caught_up} ({applied} of {committed})")),

@@ -18,7 +18,7 @@ mod trust;
 
 pub use aliases::KeyAliases;
 pub use expected::Expected;
-pub use forecast::{Forecast, Period, RegionVerdict, Remark, UseForecast, Verdict};
+pub use forecast::{Forecast, KeyUseForecast, Period, RegionVerdict, Remark, Verdict};
 pub use repairs::add_commands;
 pub use tally::key_names;
 
@@ -180,11 +180,11 @@ impl<'a> Survey<'a> {
         let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX).min(self.now_ms);
         let mut forecast = Forecast { since_ms, made_ms: self.now_ms, ..Forecast::default() };
 
-        for home in self.lost() {
+        for local in self.lost() {
             let others =
-                self.logs.regions.iter().filter(|region| *region != home && (to.is_empty() || to.contains(region)));
-            forecast.ends_with_last_record |= self.last_records_ms.contains_key(home);
-            replay::without(self, home, others.collect(), &mut forecast).await;
+                self.logs.regions.iter().filter(|region| *region != local && (to.is_empty() || to.contains(region)));
+            forecast.ends_with_last_record |= self.last_records_ms.contains_key(local);
+            replay::without(self, local, others.collect(), &mut forecast).await;
         }
         foreign_sessions::add(self, &mut forecast).boxed().await;
         forecast.sort();
@@ -196,7 +196,7 @@ impl<'a> Survey<'a> {
     async fn add_sightings(&self, forecast: &mut Forecast) {
         let unseen = forecast.uses.iter().filter(|usage| usage.is_seen_elsewhere.is_none());
         let unseen: Mutex<BTreeSet<_>> =
-            Mutex::new(unseen.map(|usage| (usage.principal.clone(), usage.home.clone())).collect());
+            Mutex::new(unseen.map(|usage| (usage.principal.clone(), usage.local.clone())).collect());
         let from_ms = self.now_ms - forecast.since_ms;
 
         let searches = self.logs.regions.iter().map(|region| self.search_callers(region, from_ms, &unseen));
@@ -205,12 +205,12 @@ impl<'a> Survey<'a> {
 
         let unseen = unseen.into_inner();
         for usage in &mut forecast.uses {
-            let is_seen = !unseen.contains(&(usage.principal.clone(), usage.home.clone()));
+            let is_seen = !unseen.contains(&(usage.principal.clone(), usage.local.clone()));
             usage.is_seen_elsewhere = (is_seen || is_complete).then_some(is_seen);
         }
     }
 
-    /// Removes each principal and home from `unseen` for which this other Region has served a call.
+    /// Removes each principal and local Region from `unseen` for which this other Region has served a call.
     async fn search_callers(
         &self,
         region: &RegionName,
@@ -218,14 +218,14 @@ impl<'a> Survey<'a> {
         unseen: &Mutex<BTreeSet<(String, String)>>,
     ) -> Result<()> {
         let mut log = self.logs.open(region, from_ms..u64::MAX, Some(BTreeSet::new())).await?;
-        while unseen.lock().iter().any(|(_, home)| home != region.as_str()) {
+        while unseen.lock().iter().any(|(_, local)| local != region.as_str()) {
             let Some(page) = log.next().await? else { break };
             let served = page.iter().filter_map(|line| match &line.read {
-                ReadLine::Use(call) if call.outcome() == CallOutcome::Served => Some(call.principal()),
+                ReadLine::KeyUse(call) if call.outcome() == CallOutcome::Served => Some(call.principal()),
                 _ => None,
             });
             let served: BTreeSet<&str> = served.collect();
-            unseen.lock().retain(|(principal, home)| home == region.as_str() || !served.contains(principal.as_str()));
+            unseen.lock().retain(|(principal, local)| local == region.as_str() || !served.contains(principal.as_str()));
         }
         Ok(())
     }

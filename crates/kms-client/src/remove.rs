@@ -7,6 +7,7 @@ pub use plan::{LostMaterial, Plan};
 use crate::copies::{self, PlannedLoss};
 use crate::fault_tolerance::{Change, MayLose};
 use crate::members::{self, Member, Progress, Reader, Supervision, no_member};
+use crate::text::counted;
 use crate::{Client, ClientError, ErrorKind, Majority, Result, Standing, promote};
 use kms_proto::cluster::v1::{
     AwaitDestructionRequest, AwaitDestructionResponse, Departure, RemoveMemberRequest, StatusRequest,
@@ -206,7 +207,7 @@ fn missing(member: &Member) -> Option<String> {
         (Standing::Removed, false) => None,
         // Until then the others may need its vote, so its node must run.
         (Standing::Removed, true) => Some(format!("{region} is removed, and its vote still counts")),
-        _ if *keys > 0 => Some(format!("{region} still holds {keys} multi-Region keys")),
+        _ if *keys > 0 => Some(format!("{region} still holds {}", counted(keys, "multi-Region key"))),
         _ => Some(format!("{region} holds no multi-Region keys any more and leaves the cluster")),
     }
 }

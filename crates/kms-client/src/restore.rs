@@ -3,16 +3,16 @@
 //! The order is that of `kms_core::recovery::restore::Source::batches`. The Region decides about each key, so [`apply`] continues
 //! wherever an interrupted one has stopped.
 
+mod bootstrap;
 mod clusters;
 mod findings;
 mod folder;
-mod founding;
 mod sending;
 
+pub use bootstrap::{found_again, unbootstrapped};
 pub use clusters::{Choice, FoundCluster, clusters_in};
 pub use findings::{Findings, Names};
 pub use folder::{FolderFacts, folder_status, stop_waiting};
-pub use founding::{found_again, unfounded};
 
 use crate::{Client, ClientError, Result};
 use kms_backup::{Backup, Folder};

@@ -150,7 +150,7 @@ impl Status {
         let mut problem = silence(&answers).or_else(|| outlook.problem());
         let is_starting = (problem.is_some() || !control_changes_work)
             && outlook.group.strangers.is_empty()
-            && !verdict::is_founding_in_doubt(&answers)
+            && !verdict::is_bootstrap_in_doubt(&answers)
             && starting::is_starting(&answers);
         if is_starting {
             outlook.excuse_start(starting::sentence(&answers));

@@ -27,6 +27,11 @@ pub fn counted(count: impl std::fmt::Display, noun: &str) -> String {
     format!("{count} {noun}{ending}")
 }
 
+/// Formats a number of callers' uses of keys.
+pub fn key_uses(count: usize) -> String {
+    if count == 1 { "1 use of a key".to_owned() } else { format!("{} uses of keys", grouped(count as u64)) }
+}
+
 /// Writes a number with a comma between groups of three digits.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();

@@ -1,6 +1,6 @@
 //! The key to which everything for a Region is sealed and the one with which it signs, and the confirmation of new ones.
 
-use crate::text::{non_empty, time};
+use crate::text::{counted, non_empty, time};
 use crate::{Client, ClientError, Majority, Result, serialise};
 use kms_proto::cluster::v1::{
     DescribeSealingKeyRequest, DescribeSealingKeyResponse, ResealPlan, TrustSealingKeyRequest,
@@ -161,11 +161,14 @@ impl Plan {
         };
         if let count @ 1.. = reseal.without_copy_count {
             let keys = named(count, &reseal.without_copy);
-            facts.push(("No copy", format!("{count} keys have material that no other Region has: {keys}")));
+            facts.push(("No copy", format!("no other Region has all material of {}: {keys}", counted(count, "key"))));
         }
         if let count @ 1.. = reseal.unknown_count {
             let (keys, silent) = (named(count, &reseal.unknown), reseal.silent.join(", "));
-            facts.push(("Unknown", format!("{count} keys depend on Regions that do not answer, {silent}: {keys}")));
+            facts.push((
+                "Unknown",
+                format!("Regions that do not answer ({silent}) may have material of {}: {keys}", counted(count, "key")),
+            ));
         }
         facts
     }
@@ -187,11 +190,13 @@ impl Plan {
             return "nothing: only the signing key is new".to_owned();
         }
         let DescribeSealingKeyResponse { materials, keys, secrets, reseal, .. } = &self.answer;
+        let amount =
+            |materials, keys| format!("{} of {}", counted(materials, "material"), counted(keys, "multi-Region key"));
         let material = match reseal {
-            Some(ResealPlan { materials, keys, .. }) => format!("{materials} materials of {keys} multi-Region keys"),
-            None => format!("those of {materials} materials of {keys} multi-Region keys that other Regions have"),
+            Some(ResealPlan { materials, keys, .. }) => amount(materials, keys),
+            None => format!("those of {} that other Regions have", amount(materials, keys)),
         };
-        format!("{material}, {secrets} secrets of users and sessions")
+        format!("{material}, {} of users and sessions", counted(secrets, "secret"))
     }
 }
 

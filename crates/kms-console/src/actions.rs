@@ -7,6 +7,7 @@ use axum::Form;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::FutureExt as _;
+use kms_client::text::counted;
 use kms_client::{Client, failover, promote, rotation};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -73,7 +74,8 @@ impl Offer {
         Ok(match self {
             Self::Move(plan) => {
                 let done = failover::apply(client, plan).await?;
-                let moved = format!("{} keys have another primary Region now.", grouped(done.moved as u64));
+                let moved =
+                    format!("The primary Region of {} has changed.", counted(grouped(done.moved as u64), "key"));
                 let partly = |error: kms_client::ClientError| {
                     kms_client::ClientError::new(error.kind(), format!("{moved} But {error}"))
                 };

@@ -20,11 +20,11 @@ pub(crate) struct Badge {
 #[derive(Debug, Template)]
 #[template(path = "prose.html")]
 pub(crate) struct Prose {
-    pieces: Vec<Piece>,
+    spans: Vec<Span>,
 }
 
 #[derive(Debug)]
-enum Piece {
+enum Span {
     Text(String),
     Code(String),
     /// A key's ID, and the name that is shown.
@@ -139,18 +139,18 @@ impl Badge {
 impl Prose {
     /// Marks the commands, which stand between backticks.
     pub(crate) fn of(text: &str) -> Self {
-        let piece = |(index, text): (usize, &str)| {
-            if index % 2 == 1 { Piece::Code(text.to_owned()) } else { Piece::Text(text.to_owned()) }
+        let span = |(index, text): (usize, &str)| {
+            if index % 2 == 1 { Span::Code(text.to_owned()) } else { Span::Text(text.to_owned()) }
         };
-        Self { pieces: text.split('`').enumerate().map(piece).collect() }
+        Self { spans: text.split('`').enumerate().map(span).collect() }
     }
 
     /// Also turns each key ID outside of commands into a link, with the key's alias if it has one.
     pub(crate) fn with_keys(text: &str, snapshot: &Snapshot) -> Self {
-        let mut pieces = Vec::new();
-        for piece in Self::of(text).pieces {
-            let Piece::Text(text) = &piece else {
-                pieces.push(piece);
+        let mut spans = Vec::new();
+        for span in Self::of(text).spans {
+            let Span::Text(text) = &span else {
+                spans.push(span);
                 continue;
             };
             let mut rest = text.as_str();
@@ -158,12 +158,12 @@ impl Prose {
             for id in words.filter(|word| KeyId::parse(word).is_ok()) {
                 let (before, after) = rest.split_once(id).unwrap_or((rest, ""));
                 let name = snapshot.alias_of(id).unwrap_or(id);
-                pieces.extend([Piece::Text(before.to_owned()), Piece::Key(id.to_owned(), name.to_owned())]);
+                spans.extend([Span::Text(before.to_owned()), Span::Key(id.to_owned(), name.to_owned())]);
                 rest = after;
             }
-            pieces.push(Piece::Text(rest.to_owned()));
+            spans.push(Span::Text(rest.to_owned()));
         }
-        Self { pieces }
+        Self { spans }
     }
 }
 

@@ -18,10 +18,10 @@ pub struct ControlConfig {
     pub node_id: u64,
     /// The members, this node among them. They count until this node's control state names the members.
     pub members: Vec<Member>,
-    /// Whether this node founds the cluster if it does not exist yet. True for exactly one member.
+    /// Whether this node bootstraps the cluster if it does not exist yet. True for exactly one member.
     pub bootstrap: bool,
     /// Milliseconds for which a bootstrap node with an empty store listens for members of an existing cluster before it
-    /// founds one; default 0.
+    /// bootstraps one; default 0.
     pub founding_wait_ms: u64,
     /// File outside the store's directory in which the node keeps the present members; none by default.
     pub members_file: Option<PathBuf>,

@@ -10,9 +10,9 @@
 //! - A peer acts for the Region in its certificate and for no other.
 
 mod backlog;
+mod bootstrap_id;
 mod config;
 mod error;
-mod founding_id;
 mod links;
 mod log_store;
 mod marker;

@@ -1,8 +1,8 @@
 //! Calls to the other Regions. Every call has a deadline of its own, because TCP takes minutes to notice a dead peer.
 
 use crate::backlog::Backlog;
+use crate::bootstrap_id::BootstrapId;
 use crate::config::Member;
-use crate::founding_id::FoundingId;
 use crate::members::Members;
 use crate::ports::{OpenTunnel, PeerDialer};
 use crate::tunnel;
@@ -27,7 +27,7 @@ const PROCESS_HEADER: &str = "meridian-process";
 
 /// Why a peer is refused whose version does not read the floor.
 pub(crate) const OUTDATED: &str = "a Region with a version before 0.6 cannot work with this one: stop it, and migrate its data \
-                                   directory (docs/earlier-versions.md)";
+                                   directory (docs/upgrades.md#migrate-a-cluster)";
 
 /// Returns the answer to such a peer.
 pub(crate) fn outdated() -> Status {
@@ -80,7 +80,7 @@ impl ProcessId {
 pub(crate) struct Links {
     members: Arc<Members>,
     dialer: Arc<dyn PeerDialer>,
-    founding: Arc<FoundingId>,
+    bootstrap: Arc<BootstrapId>,
     pub(crate) own_process: ProcessId,
     links: Arc<Mutex<BTreeMap<u64, Link>>>,
     /// Relayed links that are used in place of broken direct ones.
@@ -95,7 +95,7 @@ pub(crate) struct Link {
     client: PeerClient,
     snapshots: PeerClient,
     pub(crate) backlog: Arc<Backlog>,
-    founding: Arc<FoundingId>,
+    bootstrap: Arc<BootstrapId>,
     own_process: ProcessId,
     /// [`PeerDialer::generation`] when the link was created.
     generation: u64,
@@ -135,11 +135,11 @@ impl Links {
     pub(crate) fn new(
         members: &Arc<Members>,
         dialer: &Arc<dyn PeerDialer>,
-        founding: &Arc<FoundingId>,
+        bootstrap: &Arc<BootstrapId>,
         own_process: ProcessId,
     ) -> Self {
         Self {
-            founding: Arc::clone(founding),
+            bootstrap: Arc::clone(bootstrap),
             own_process,
             members: Arc::clone(members),
             dialer: Arc::clone(dialer),
@@ -262,7 +262,7 @@ impl Links {
         if let Some(link) = links.get(&member.node_id).filter(is_current) {
             return link.clone();
         }
-        let link = Link::dial(member, &*self.dialer, &self.founding, self.own_process);
+        let link = Link::dial(member, &*self.dialer, &self.bootstrap, self.own_process);
         // After a change of the address alone, the former connection may be the only one that works.
         if let Some(former) = links.insert(member.node_id, link.clone()).filter(|it| it.generation != link.generation) {
             former.replaced.cancel();
@@ -276,9 +276,9 @@ fn client(channel: Channel) -> PeerClient {
 }
 
 impl Link {
-    fn dial(member: &Member, dialer: &dyn PeerDialer, founding: &Arc<FoundingId>, own_process: ProcessId) -> Self {
+    fn dial(member: &Member, dialer: &dyn PeerDialer, bootstrap: &Arc<BootstrapId>, own_process: ProcessId) -> Self {
         Self {
-            founding: Arc::clone(founding),
+            bootstrap: Arc::clone(bootstrap),
             own_process,
             member: member.clone(),
             generation: dialer.generation(),
@@ -297,7 +297,7 @@ impl Link {
         let channel = tonic::transport::Endpoint::from_shared(address.to_owned()).unwrap().connect_lazy();
         let store: Arc<dyn kms_store::Store> = Arc::new(kms_store::MemoryStore::default());
         Self {
-            founding: Arc::new(FoundingId::open(&store, true).unwrap()),
+            bootstrap: Arc::new(BootstrapId::open(&store, true).unwrap()),
             member: Member { node_id: 2, region, address: address.to_owned(), role },
             own_process: ProcessId(1),
             generation: 0,
@@ -319,7 +319,7 @@ impl Link {
     }
 
     fn introduce(&self, client: PeerClient) -> PeerClient {
-        self.own_process.introduce(self.founding.introduce(client))
+        self.own_process.introduce(self.bootstrap.introduce(client))
     }
 
     pub(crate) async fn probe(

@@ -34,7 +34,7 @@ pub(crate) struct Members {
 
 #[derive(Debug, Default)]
 struct Known {
-    /// The members in the configuration, or those with which an operator has ordered a new founding.
+    /// The members in the configuration, or those with which an operator has ordered a new bootstrap.
     configured: Vec<Member>,
     /// The table in the control state.
     table: BTreeMap<u64, Arc<MemberEntry>>,
@@ -70,7 +70,7 @@ impl Members {
         Arc::new(Followed { members: Arc::clone(self), next })
     }
 
-    /// Returns the members with which this node would found a cluster.
+    /// Returns the members with which this node would bootstrap a cluster.
     pub(crate) fn founders(&self) -> Vec<Member> {
         self.lock().configured.clone()
     }

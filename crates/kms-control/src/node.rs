@@ -1,6 +1,7 @@
 //! One Region's member of the control log.
 
 mod agreement;
+mod bootstrap;
 mod catch_up;
 mod clocks;
 mod clones;
@@ -12,7 +13,6 @@ mod follow;
 mod forks;
 mod format_level;
 mod former;
-mod founding;
 mod hold;
 mod introduction;
 pub(crate) mod inventory;
@@ -39,8 +39,8 @@ pub(crate) mod transfer;
 mod withdrawals;
 
 use crate::ControlError;
+use crate::bootstrap_id::BootstrapId;
 use crate::config::{ControlConfig, Member};
-use crate::founding_id::FoundingId;
 use crate::links::{Links, ProcessId};
 use crate::log_store::{LogStore, Position};
 use crate::members::Members;
@@ -86,7 +86,7 @@ pub use obstacle::CommitObstacle;
 pub use recover::{GiveUpError, LogPosition, Survey, SurveyedMember};
 pub use standing::Doubt;
 pub use status::{ControlRole, ControlStatus, PeerProbe};
-pub(crate) use transfer::Turn;
+pub(crate) use transfer::TransferGuard;
 
 /// openraft with our types.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -135,8 +135,8 @@ pub(crate) struct Inner {
     pub(crate) links: Links,
     pub(crate) ports: ControlPorts,
     pub(crate) joining: Joining,
-    founding: founding::Founding,
-    pub(crate) founding_id: Arc<FoundingId>,
+    bootstrap: bootstrap::Bootstrap,
+    pub(crate) bootstrap_id: Arc<BootstrapId>,
     reports: connectivity::Reports,
     progress: progress::ProgressRule,
     pub(crate) filled: catch_up::Filled,
@@ -169,7 +169,7 @@ pub(crate) struct Inner {
 
 impl ControlNode {
     /// Starts the node on its store: loads the state, passes it to the observer, and joins the other members. The
-    /// bootstrap node founds a cluster that does not exist yet, once enough other members have answered. Must be called
+    /// bootstrap node bootstraps a cluster that does not exist yet, once enough other members have answered. Must be called
     /// within a tokio runtime; does not wait for peers.
     ///
     /// # Errors
@@ -197,9 +197,9 @@ impl ControlNode {
             && shared.voters().iter().all(|node_id| *node_id == config.node_id)
             && remembered.iter().all(|member| member.node_id == config.node_id);
         let standing = joining::standing_at_start(is_alone, &ports, &log)?;
-        let founding_id = Arc::new(FoundingId::open(&ports.store, log.is_pristine()?)?);
+        let bootstrap_id = Arc::new(BootstrapId::open(&ports.store, log.is_pristine()?)?);
         let [_, _, _, _, _, _, _, _, random @ ..] = (ports.draw_proposal_id)().0;
-        let links = Links::new(&members, &ports.dialer, &founding_id, ProcessId(u64::from_be_bytes(random)));
+        let links = Links::new(&members, &ports.dialer, &bootstrap_id, ProcessId(u64::from_be_bytes(random)));
         let given_up = GivenUp::default();
         let network = Network::new(&config, links.clone(), given_up.clone(), log.clone());
         let position_at_start = log.position()?;
@@ -211,8 +211,8 @@ impl ControlNode {
             probes: probes::ProbeBoard::default(),
             processes: clones::Processes::default(),
             joining: Joining::new(standing),
-            founding: founding::Founding::default(),
-            founding_id,
+            bootstrap: bootstrap::Bootstrap::default(),
+            bootstrap_id,
             position_at_start,
             former: watch::Sender::default(),
             former_progress: former::FormerProgress::default(),
@@ -262,14 +262,14 @@ impl ControlNode {
     /// Returns the service that peers call. Requests must carry a [`crate::PeerRegion`] in their extensions.
     #[must_use]
     pub fn peer_server(&self) -> rpc::Service {
-        self.inner.founding.listens.notify_one();
+        self.inner.bootstrap.listens.notify_one();
         PeerService::server(&self.inner)
     }
 
-    /// Lets a client call the peer service with this node's founding and process ID.
+    /// Lets a client call the peer service with this node's bootstrap and process ID.
     #[must_use]
     pub fn introduce(&self, client: PeerClient) -> PeerClient {
-        self.inner.links.own_process.introduce(self.inner.founding_id.introduce(client))
+        self.inner.links.own_process.introduce(self.inner.bootstrap_id.introduce(client))
     }
 
     /// Returns the reason when a fault has stopped the control log, or when this node is no longer a member
@@ -347,7 +347,7 @@ impl Inner {
         spawn(Box::pin(ticks::pause_when_unneeded(Arc::clone(self))));
         spawn(Box::pin(former::stop_permanently(Arc::clone(self))));
         spawn(Box::pin(membership::bring_in_line(Arc::clone(self))));
-        spawn(Box::pin(founding::found_cluster(Arc::clone(self), remembered)));
+        spawn(Box::pin(bootstrap::found_cluster(Arc::clone(self), remembered)));
         spawn(Box::pin(members_file::keep(Arc::clone(self))));
         spawn(Box::pin(joining::join(Arc::clone(self))));
         spawn(Box::pin(agreement::compare_for_ever(Arc::clone(self))));

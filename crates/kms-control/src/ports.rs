@@ -86,7 +86,7 @@ pub trait LocalReplicas: Send + Sync + std::fmt::Debug + 'static {
     }
 
     /// Returns whether this Region has seen signs of an earlier cluster of this installation outside its store, or has yet to
-    /// look for them. No cluster is founded then. Called for every probe, so it must be quick.
+    /// look for them. No cluster is bootstrapped then. Called for every probe, so it must be quick.
     fn prevents_founding(&self) -> bool {
         false
     }

@@ -81,11 +81,11 @@ impl PeerService {
         ProcessId::of_caller(request)
     }
 
-    /// Returns the Region in the caller's certificate, unless it belongs to another founding.
+    /// Returns the Region in the caller's certificate, unless it belongs to another bootstrap.
     fn certified<'a, T>(&self, request: &'a Request<T>) -> Result<&'a RegionName, Status> {
         let region = request.extensions().get::<PeerRegion>().map(|PeerRegion(region)| region);
         let region = region.ok_or_else(|| Status::permission_denied("no Region's certificate"))?;
-        self.inner.founding_id.check(region, request)?;
+        self.inner.bootstrap_id.check(region, request)?;
         Ok(region)
     }
 
@@ -105,7 +105,7 @@ impl PeerService {
         request: &Request<pb::ProbeRequest>,
     ) -> Result<pb::ProbeResponse, Status> {
         let node_id = request.get_ref().node_id;
-        if self.inner.members.is_former(node_id, &peer.region) && self.inner.founding_id.is_shared_by(request)? {
+        if self.inner.members.is_former(node_id, &peer.region) && self.inner.bootstrap_id.is_shared_by(request)? {
             return Ok(self.inner.notice_to_former(node_id));
         }
         tracing::warn!(region = %peer.region, refusal = peer.refusal, "a revoked certificate was refused");
@@ -127,7 +127,7 @@ impl Peer for PeerService {
     ) -> Result<Response<Messages<pb::AppendEntriesResponse>>, Status> {
         let region = self.raft_caller(&request)?;
         self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
-        self.inner.founding_id.join(&request)?;
+        self.inner.bootstrap_id.join(&request)?;
         let permit = Arc::clone(&self.raft_calls).try_acquire_owned().map_err(|_none| too_many())?;
         let answers = append::answers(Arc::clone(&self.inner), region, request.into_inner(), permit);
         Ok(Response::new(answers))
@@ -150,7 +150,7 @@ impl Peer for PeerService {
             .await
             .map_err(|doubt| Status::unavailable(format!("this node gives no vote: {doubt}")))?;
         if !pre_vote {
-            self.inner.founding_id.join(&request)?;
+            self.inner.bootstrap_id.join(&request)?;
         }
         let response =
             if pre_vote { self.inner.raft.pre_vote(ballot).await } else { self.inner.raft.vote(ballot).await };
@@ -184,7 +184,7 @@ impl Peer for PeerService {
         let region = self.raft_caller(&request)?;
         let _permit = permit(&self.raft_calls)?;
         self.inner.refuse_clone(&region, ProcessId::of_caller(&request)?, Unconfirmed::Accept).await?;
-        self.inner.founding_id.join(&request)?;
+        self.inner.bootstrap_id.join(&request)?;
         let vote = snapshots::receive(&self.inner, &region, request.into_inner()).await?;
         Ok(Response::new(pb::InstallSnapshotResponse { vote: Some(wire::vote_to_pb(&vote)) }))
     }

@@ -5,8 +5,8 @@
 //! its manifest is stored under another key, so that a restart keeps the chunks. All other chunks are removed when the
 //! node starts. A snapshot is kept until the rows are recorded as including it, and then while it is being sent.
 
+mod frames;
 mod incoming;
-mod pieces;
 mod stream;
 mod writer;
 
@@ -20,9 +20,9 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+pub(crate) use frames::frames;
 pub(crate) use incoming::Incoming;
 pub use incoming::SnapshotProgress;
-pub(crate) use pieces::pieces;
 pub(crate) use stream::{RowReader, encode_row, preamble};
 pub(crate) use writer::SnapshotWriter;
 

@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One step for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The key set no longer names this resource: destroy all its rows, or [set it aside](crate::recovery::set_aside).
+    /// The key set no longer names this resource: destroy all its rows, or [set it aside](crate::recovery::quarantine).
     Destroy,
     /// Create the key resource, in state `Creating`.
     CreateResource,

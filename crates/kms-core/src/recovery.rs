@@ -7,7 +7,7 @@ pub mod copies;
 pub mod legacy;
 pub(crate) mod lost_versions;
 pub mod merge;
+pub mod quarantine;
 pub mod restore;
-pub mod set_aside;
 pub mod stale;
 pub mod survivors;

@@ -6,12 +6,12 @@ mod deadlines;
 mod grant;
 mod grant_origin;
 mod grants;
-mod held;
 mod last_use;
 mod outcome;
 mod record;
 mod stamps;
 mod state;
+mod suspended;
 
 pub use command::{
     CreateKey, CreateReplica, ExpectMaterial, GrantRange, ImportMaterial, InstallMaterial, Merge, NewMaterial,
@@ -19,9 +19,9 @@ pub use command::{
 };
 pub use grant::{GrantConstraints, GrantPrincipal, GrantRecord, NewGrant};
 pub use grant_origin::grant_id_in;
-pub use held::{KeyDate, Resolution};
 pub use last_use::LastUse;
 pub use outcome::{RegionalApplied, RegionalChange, RegionalOutcome, RegionalRefusal};
 pub use record::{AliasRecord, Expiry, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial};
 pub use stamps::{KeyStamps, Lineage, Mark, Property, Removal, Stamp, TOMBSTONES_KEPT_FOR};
 pub use state::{RegionalLoader, RegionalState};
+pub use suspended::{Resolution, ScheduledDestruction};

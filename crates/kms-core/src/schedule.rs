@@ -6,7 +6,7 @@
 
 use crate::control::{ControlState, KeySet};
 use crate::recovery::behind::Knowledge;
-use crate::recovery::set_aside::is_set_aside;
+use crate::recovery::quarantine::is_quarantined;
 use crate::regional::{KeyRecord, Lifecycle, RegionalState};
 use kms_types::{KeyId, KeyMaterialId, KeyState, RegionName, Timestamp};
 
@@ -63,7 +63,7 @@ pub fn due(
         return rotations.take(limit).collect();
     }
     let deletions = regional.deletions_due(now).map(|record| Due::DestroyKey(record.key_id));
-    let set_deletions = regional.set_deletions_due(now).filter(|record| !is_set_aside(region, control, record));
+    let set_deletions = regional.set_deletions_due(now).filter(|record| !is_quarantined(region, control, record));
     let set_deletions =
         set_deletions.filter_map(|record| leave(region, record, control.key_set(&record.key_id).map(AsRef::as_ref)));
     let expiries = regional.expiries_due(now).map(|(key_id, material_id)| Due::ExpireMaterial { key_id, material_id });

@@ -51,12 +51,14 @@ impl Finding {
     pub const MIGRATING: &str = "migrating";
     /// The name of the finding that an expired lease causes.
     pub const LEASE_EXPIRED: &str = "lease-expired";
-    /// The name of the finding of an empty node that founds no cluster beside its installation's folder.
+    /// The name of the finding of an empty node that bootstraps no cluster beside its installation's folder.
     pub const NOT_FOUNDED: &str = "not-founded";
-    /// The name of the finding of a Region that refuses members of another founding.
+    /// The name of the finding of a Region that refuses members of another bootstrap.
     pub const OTHER_FOUNDING: &str = "other-founding";
     /// The name of the finding that `meridian region stop-waiting` ends.
     pub const INCOMPLETE: &str = "incomplete";
+    /// The name of the finding that `meridian region trust` ends.
+    pub const NEW_KEYS: &str = "new-keys";
     /// The name of the finding of a store that is new or a copy, until a leader has filled it.
     pub const NO_VOTE: &str = "no-vote";
     /// The name of the finding of shared changes that only a backup has. `meridian region stop-waiting` ends it too.
@@ -89,7 +91,7 @@ const KEYS_NAMED: usize = 5;
 pub fn findings(condition: &Condition) -> Vec<Finding> {
     let mut all: Vec<Finding> = [
         of_process,
-        of_founding,
+        of_bootstrap,
         of_clones,
         of_migration,
         of_membership,
@@ -126,7 +128,7 @@ fn of_process(it: &Condition) -> Vec<Finding> {
     all.into_iter().flatten().collect()
 }
 
-fn of_founding(it: &Condition) -> Vec<Finding> {
+fn of_bootstrap(it: &Condition) -> Vec<Finding> {
     let region = &it.region;
     let held = it.folder.as_ref().filter(|folder| folder.prevents_founding).map(|Folder { directory, .. }| {
         let cause = format!(
@@ -138,9 +140,10 @@ fn of_founding(it: &Condition) -> Vec<Finding> {
         );
         Finding::new(Finding::NOT_FOUNDED, Impact::Unready, cause, step)
     });
-    let other = (!it.of_other_founding.is_empty()).then(|| {
-        let others = it.of_other_founding.join(", ");
-        let cause = format!("{region} refuses {others}, whose cluster has the same name but was founded separately.");
+    let other = (!it.of_other_bootstrap.is_empty()).then(|| {
+        let others = it.of_other_bootstrap.join(", ");
+        let cause =
+            format!("{region} refuses {others}, whose cluster has the same name but was bootstrapped separately.");
         let step =
             "Stop the nodes that have started without their data volumes, mount the volumes, and start them again.";
         Finding::new(Finding::OTHER_FOUNDING, Impact::Unhealthy, cause, step)
@@ -190,16 +193,28 @@ fn of_membership(it: &Condition) -> Vec<Finding> {
             Distrust::Diverged(why) => finding(Impact::Unready, &format!(": {why}"), WAIT),
         }
     });
-    let untrusted = |impact| {
-        let step = format!("Confirm them with `meridian region trust {region}`.");
-        Finding::new("new-keys", impact, format!("{region} has new keys."), step)
+    new_keys(it).into_iter().chain(joining).collect()
+}
+
+fn new_keys(it: &Condition) -> Option<Finding> {
+    let region = &it.region;
+    let (impact, cause, step) = match it.trust {
+        Trust::Confirmed => return None,
+        Trust::NewSigningKey => (
+            Impact::Unhealthy,
+            format!("{region} has new keys."),
+            format!("Confirm them with `meridian region trust {region}`."),
+        ),
+        Trust::NewSealingKey => (
+            Impact::Unready,
+            format!("{region} has new keys, because it has started with an empty disk and a different root key."),
+            format!(
+                "Stop its node, put the former root key back, move the new store out of the data directory, and start the \
+                 node. Only if that root key is lost, confirm the new keys with `meridian region trust {region}`."
+            ),
+        ),
     };
-    let trust = match it.trust {
-        Trust::Confirmed => None,
-        Trust::NewSigningKey => Some(untrusted(Impact::Unhealthy)),
-        Trust::NewSealingKey => Some(untrusted(Impact::Unready)),
-    };
-    trust.into_iter().chain(joining).collect()
+    Some(Finding::new(Finding::NEW_KEYS, impact, cause, step))
 }
 
 fn of_start(it: &Condition) -> Vec<Finding> {
@@ -239,8 +254,8 @@ fn of_requests(it: &Condition) -> Vec<Finding> {
     });
     let material = (it.keys_without_material > 0).then(|| {
         let cause = format!(
-            "{region} lacks the newest material of {} multi-Region keys: it cannot encrypt with them, nor decrypt what was \
-             encrypted with that material.",
+            "{region} lacks the newest material of {} of its multi-Region keys: it cannot encrypt with that material, \
+             nor decrypt what was encrypted with it.",
             it.keys_without_material
         );
         let impact = if it.has_too_little_material { Impact::Unready } else { Impact::Unhealthy };
@@ -334,8 +349,7 @@ fn of_retention(condition: &Condition) -> Vec<Finding> {
 fn of_files(it: &Condition) -> Vec<Finding> {
     let region = &it.region;
     let root_key = it.has_former_root_key.then(|| {
-        let cause =
-            format!("{region} uses a root key that it has replaced since, as after a start from an older copy.");
+        let cause = format!("{region} uses a root key that it has replaced since, as after a rollback of its machine.");
         let step = "Name the latest one in [root_key] and this one in [previous_root_key], and reload.";
         Finding::new("former-root-key", Impact::Unhealthy, cause, step)
     });

@@ -1,4 +1,4 @@
-//! Signed calls of the KMS and STS APIs, to the front door or the nodes of a development cluster.
+//! Signed calls of the KMS and STS APIs, to the shared endpoint or the nodes of a development cluster.
 
 use crate::http_client::{self, RESPONSE_BYTES_MAX};
 use crate::runtime_file::RuntimeFile;
@@ -22,9 +22,9 @@ struct Credentials {
 /// A caller of all Regions. Its calls have no deadline of their own.
 pub(crate) struct Api {
     http: HttpClient,
-    /// URL of the front door.
+    /// URL of the shared endpoint.
     url: String,
-    /// The nodes that are called in place of the front door.
+    /// The nodes that are called in place of the shared endpoint.
     nodes: Vec<Route>,
     user_agent: &'static str,
     credentials: Credentials,
@@ -48,10 +48,10 @@ impl Api {
         let secret_access_key = Zeroizing::new(principal.secret_key.expose().to_owned());
         let credentials = Credentials { access_key_id: principal.access_key, secret_access_key, session_token: None };
         let http = http_client::trusting(cluster.has_tls().then_some(&cluster.ca))?;
-        Ok(Self { http, url: cluster.front_door.clone(), nodes: Vec::new(), user_agent, credentials })
+        Ok(Self { http, url: cluster.shared_endpoint.clone(), nodes: Vec::new(), user_agent, credentials })
     }
 
-    /// Sends the calls for these Regions to their nodes instead, so that no door holds or strikes them.
+    /// Sends the calls for these Regions to their nodes instead, so that no proxy holds or strikes them.
     pub(crate) fn at_nodes(self, nodes: &[Route]) -> Self {
         Self { nodes: nodes.to_vec(), ..self }
     }
@@ -101,9 +101,9 @@ impl Api {
     }
 
     fn post(&self, region: &str) -> request::Builder {
-        let (scheme, front_door) = self.url.split_once("://").unwrap_or_default();
+        let (scheme, shared_endpoint) = self.url.split_once("://").unwrap_or_default();
         let node = self.nodes.iter().find(|node| node.region.as_str() == region);
-        let host = node.map_or_else(|| front_door.to_owned(), |node| node.api.to_string());
+        let host = node.map_or_else(|| shared_endpoint.to_owned(), |node| node.api.to_string());
         Request::post(format!("{scheme}://{host}")).header("host", host)
     }
 

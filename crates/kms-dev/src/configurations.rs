@@ -52,7 +52,7 @@ impl Configurations {
         Ok(Self { options: DevOptions { base_port, ..options.clone() }, principals, attestation_roots, oidc_issuers })
     }
 
-    /// Returns the address at which the doors listen besides loopback.
+    /// Returns the address at which the proxies listen besides loopback.
     pub(crate) const fn listen(&self) -> Option<std::net::IpAddr> {
         self.options.listen
     }
@@ -82,7 +82,7 @@ impl Configurations {
             cluster_id: data.cluster_id().as_str(),
             node_id: member.node_id,
             bootstrap: member.node_id == 1,
-            founds_at_once: true,
+            bootstraps_at_once: true,
             data_dir: "data",
             api_listen: ports.node_api,
             api_url: Some(&self.url(ports.api)),
@@ -162,7 +162,7 @@ impl Configurations {
             cluster_id: data.cluster_id().to_string(),
             data_dir: data.path().to_owned(),
             control_socket: runtime_file::socket_path(base),
-            front_door: self.url(ports::loopback(base)),
+            shared_endpoint: self.url(ports::loopback(base)),
             ca: data.authority(),
             operator_cert: data.file("operator.pem"),
             operator_key: data.file("operator-key.pem"),

@@ -260,7 +260,7 @@ impl DataDir {
         Ok(files::replace(&self.file(PRINCIPALS), text.as_bytes(), 0o600)?)
     }
 
-    /// Issues the certificate with which doors and nodes serve the AWS API. Returns its file and that of its key.
+    /// Issues the certificate with which proxies and nodes serve the AWS API. Returns its file and that of its key.
     ///
     /// # Errors
     /// Fails when a file cannot be read or written.

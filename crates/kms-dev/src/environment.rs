@@ -102,22 +102,22 @@ impl Environment {
         self.set.push((name.to_owned(), value.to_string()));
     }
 
-    fn point_to(&mut self, front_door: &str, kms_only: bool) {
+    fn point_to(&mut self, shared_endpoint: &str, kms_only: bool) {
         if kms_only {
-            self.put("AWS_ENDPOINT_URL_KMS", front_door);
+            self.put("AWS_ENDPOINT_URL_KMS", shared_endpoint);
         } else {
-            self.put("AWS_ENDPOINT_URL", front_door);
+            self.put("AWS_ENDPOINT_URL", shared_endpoint);
             self.unset.extend(OWN_ENDPOINTS);
         }
         // Vault's seal reads only this one.
-        self.put("AWS_KMS_ENDPOINT", front_door);
+        self.put("AWS_KMS_ENDPOINT", shared_endpoint);
         for name in AGAINST_ENDPOINTS {
             self.put(name, false);
         }
     }
 
     fn add_endpoints(&mut self, cluster: &RuntimeFile, kms_only: bool) -> anyhow::Result<()> {
-        self.point_to(&cluster.front_door, kms_only);
+        self.point_to(&cluster.shared_endpoint, kms_only);
         if PROXIES.into_iter().any(|name| variable(name).is_some()) {
             self.set.extend(without_proxy("127.0.0.1"));
         }

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// Connections that wait to be accepted by an open door.
+/// Connections that wait to be accepted by an open proxy.
 const BACKLOG: u16 = 1024;
 /// Longest wait for a port whose listener was closed. A child process that is being started can hold it for a moment.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,11 +32,11 @@ pub enum Blockade {
     Stall,
 }
 
-/// The gates of all Regions' doors.
+/// The gates of all Regions' proxies.
 #[derive(Debug, Default)]
 pub(crate) struct Gates(Mutex<Vec<(RegionName, mpsc::Sender<Order>)>>);
 
-/// Accepts the connections of one door, unless a blockade is in force.
+/// Accepts the connections of one proxy, unless a blockade is in force.
 #[derive(Debug)]
 pub(crate) struct Gate(mpsc::Receiver<Order>);
 
@@ -49,7 +49,7 @@ struct Order {
 }
 
 impl Gates {
-    /// Returns the gate for a Region's door. Without a Region, no fault strikes it.
+    /// Returns the gate for a Region's proxy. Without a Region, no fault strikes it.
     pub(crate) fn add(&self, region: Option<&RegionName>) -> Gate {
         let (sender, orders) = mpsc::channel(1);
         let mut gates = self.0.lock();
@@ -58,7 +58,7 @@ impl Gates {
         Gate(orders)
     }
 
-    /// Blocks a Region's doors until the returned value is dropped. An earlier blockade of that Region must have ended.
+    /// Blocks a Region's proxies until the returned value is dropped. An earlier blockade of that Region must have ended.
     pub(crate) async fn block(&self, region: &str, blockade: Blockade) -> anyhow::Result<DropGuard> {
         let ended = CancellationToken::new();
         let guard = ended.clone().drop_guard();
@@ -96,7 +96,7 @@ impl Gate {
 
             match order.carry_out(address).await {
                 Ok(reopened) => listener = reopened,
-                Err(error) => return tracing::warn!(%error, %address, "a door has lost its port"),
+                Err(error) => return tracing::warn!(%error, %address, "a proxy has lost its port"),
             }
         }
     }

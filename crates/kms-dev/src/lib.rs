@@ -1,7 +1,7 @@
 //! Development clusters: a whole cluster on this machine, with one process per Region, ports for clients, and links
 //! that can fail. OVERVIEW.md describes the parts.
 //!
-//! This process owns the node processes, the relays between them, the control socket and the doors. All of them end
+//! This process owns the node processes, the relays between them, the control socket and the proxies. All of them end
 //! with this process, even if it is killed.
 
 pub mod backups;
@@ -21,7 +21,6 @@ mod api;
 mod bandwidth;
 mod configurations;
 mod data_dir;
-mod doors;
 mod faults;
 mod gates;
 mod http_client;
@@ -31,6 +30,7 @@ mod marker;
 mod members;
 mod partition;
 mod principals;
+mod proxies;
 mod ready;
 mod record;
 mod relay;
@@ -55,7 +55,6 @@ use chaos_socket::{Call, ChaosReply, ChaosRequest};
 pub use configurations::AUDIT_KEEP_BYTES;
 use configurations::Configurations;
 use data_dir::DataDir;
-use doors::Doors;
 use faults::Faults;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, LocalBoxFuture};
@@ -64,6 +63,7 @@ use kms_node::config::OidcIssuer;
 use kms_types::RegionName;
 use links::Links;
 use ports::{RegionPorts, Reservation};
+use proxies::Proxies;
 use runtime_file::RuntimeFile;
 use seed::Seed;
 use std::net::{IpAddr, SocketAddr};
@@ -87,7 +87,7 @@ pub struct DevOptions {
     pub listen: Option<IpAddr>,
     /// Whether the AWS API is served with TLS.
     pub tls: bool,
-    /// Whether the front door sends its calls through an agent.
+    /// Whether the shared endpoint sends its calls through an agent.
     pub agent: bool,
     /// The Regions; `None` for those of an existing cluster, or the default.
     pub regions: Option<Vec<RegionName>>,
@@ -141,7 +141,7 @@ pub struct Running {
     /// Whether this start has applied a seed.
     pub is_seeded: bool,
     traffic: Arc<Traffic>,
-    routes: Arc<doors::Routes>,
+    routes: Arc<proxies::Routes>,
 }
 
 impl Running {
@@ -155,10 +155,10 @@ impl Running {
 /// What happens while a cluster runs.
 type Session<'a> = Box<dyn FnOnce(Running) -> LocalBoxFuture<'a, anyhow::Result<()>> + 'a>;
 
-/// Longest start of the whole cluster.
+/// Longest start of the whole cluster, without its latency.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest latency between Regions with which a cluster is known to start in that time.
-const LATENCY_TO_START: Duration = Duration::from_millis(300);
+/// A start takes up to this many times the latency between Regions longer.
+const LATENCIES_PER_START: u32 = 100;
 /// A start that takes longer may be that of a copied cluster, whose Regions elect no leader. Also the pause between
 /// two checks.
 const COPY_SUSPECTED: Duration = Duration::from_secs(1);
@@ -210,23 +210,24 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
     let mut supervisor = Supervisor::new(plans, owner.note)?;
     let traffic = Arc::new(Traffic::default());
     let authority = data.authority();
-    let tls = certificate.as_ref().map(|[certificate, key]| doors::Tls { authority: &authority, certificate, key });
-    let mut doors = Doors::new(supervisor.watch(), Arc::clone(&traffic), tls, owner.note)?;
-    let (front_door, held) = reservation.into_parts();
-    doors.open(None, front_door)?;
+    let tls = certificate.as_ref().map(|[certificate, key]| proxies::Tls { authority: &authority, certificate, key });
+    let mut proxies = Proxies::new(supervisor.watch(), Arc::clone(&traffic), tls, owner.note)?;
+    let (shared_endpoint, held) = reservation.into_parts();
+    proxies.open(None, shared_endpoint)?;
     for ((region, _), held) in regions.iter().zip(held) {
         let (listeners, of_node) = held.into_parts();
-        doors.open(Some(region), listeners)?;
+        proxies.open(Some(region), listeners)?;
         supervisor.reserved.insert(region.clone(), of_node);
     }
-    // Dropped before the doors, because another cluster can take the base port as soon as they close.
+    // Dropped before the proxies, because another cluster can take the base port as soon as they close.
     let _files = runtime_file::RemovedAtEnd::new(base_port);
     let (socket, calls) = chaos_socket::listen(&runtime_file::socket_path(base_port))?;
     let described = configurations.describe(data)?;
     runtime_file::write(base_port, &described)?;
 
     let faults = Faults::new(Arc::clone(&traffic), latency);
-    let running = Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic, routes: doors.routes() };
+    let running =
+        Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic, routes: proxies.routes() };
     let (shutdown, migrate, note) = (owner.shutdown.clone(), owner.migrate, owner.note);
     let markers: Vec<PathBuf> = data.seed_markers().collect();
     let work = async {
@@ -259,7 +260,7 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
         owner,
         configurations,
         links: &mut links,
-        doors: &mut doors,
+        proxies: &mut proxies,
         supervisor: &mut supervisor,
         faults,
         latency,
@@ -305,7 +306,7 @@ struct Cluster<'a> {
     owner: Owner,
     configurations: Configurations,
     links: &'a mut Links,
-    doors: &'a mut Doors,
+    proxies: &'a mut Proxies,
     supervisor: &'a mut Supervisor,
     faults: Faults,
     /// The latency with which the Regions start.
@@ -342,6 +343,7 @@ impl Cluster<'_> {
 
     /// Waits until every Region is ready that has been before; `false` when asked to stop before that.
     async fn all_ready(&mut self) -> anyhow::Result<bool> {
+        let timeout = READY_TIMEOUT + self.latency * LATENCIES_PER_START;
         let mut waiting = JoinSet::new();
         for (region, ports) in configurations::ports_of_all(self.base_port, self.data)? {
             if self.data.is_joining(&region) {
@@ -355,7 +357,7 @@ impl Cluster<'_> {
                     routes.iter().any(|route| route.region == region && route.state == ProcessState::Left)
                 });
                 let ready = tokio::select! {
-                    ready = ready::wait_started(ports.ops, READY_TIMEOUT) => ready,
+                    ready = ready::wait_started(ports.ops, timeout) => ready,
                     _left = has_left => true,
                 };
                 (region, ready)
@@ -377,8 +379,7 @@ impl Cluster<'_> {
                 Some(ready) = waiting.join_next() => {
                     let (region, ready) = ready?;
                     if !ready {
-                        let cause = if self.latency > LATENCY_TO_START { ", probably because of --latency" } else { "" };
-                        return Err(self.start_failure(&region, &format!("was not ready in time{cause}")));
+                        return Err(self.start_failure(&region, "was not ready in time"));
                     }
                 }
             }

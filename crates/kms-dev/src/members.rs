@@ -60,7 +60,7 @@ impl Cluster<'_> {
         self.links.add(&region, ports.grpc).await?;
         if let Some(held) = held {
             let (listeners, of_node) = held.into_parts();
-            self.doors.open(Some(&region), listeners)?;
+            self.proxies.open(Some(&region), listeners)?;
             self.supervisor.reserved.insert(region.clone(), of_node);
         }
         self.data.place(member.clone())?;
@@ -95,7 +95,7 @@ impl Cluster<'_> {
         self.supervisor.remove(&member.region).await?;
         self.data.forget(&member.region)?;
         self.links.remove(&member.region);
-        self.doors.close(&member.region);
+        self.proxies.close(&member.region);
         self.supervisor.reserved.remove(&member.region);
         self.faults.forget_process(region);
         self.update_others(&member.region)?;

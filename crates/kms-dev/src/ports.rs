@@ -23,7 +23,7 @@ pub fn default_base() -> u16 {
 }
 
 /// Returns the base ports to try for a cluster on free ports, from a random one on. Blocks do not overlap, so the front
-/// door's port keeps other clusters out of a whole block.
+/// proxy's port keeps other clusters out of a whole block.
 pub(crate) fn free_candidates() -> impl Iterator<Item = u16> {
     let [first, ..] = *uuid::Uuid::new_v4().as_bytes();
     (0..FREE_BLOCKS).map(move |index| FREE_FIRST + (index + u16::from(first)) % FREE_BLOCKS * BLOCK)
@@ -32,9 +32,9 @@ pub(crate) fn free_candidates() -> impl Iterator<Item = u16> {
 /// Addresses of one Region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RegionPorts {
-    /// The node's own AWS KMS API, which only its doors call: base + i.
+    /// The node's own AWS KMS API, which only its proxies call: base + i.
     pub(crate) node_api: SocketAddr,
-    /// The Region's door, where clients call the AWS KMS API and faults are injected: base + 10 + i.
+    /// The Region's proxy, where clients call the AWS KMS API and faults are injected: base + 10 + i.
     pub(crate) api: SocketAddr,
     /// gRPC services: base + 20 + i.
     pub(crate) grpc: SocketAddr,
@@ -58,22 +58,22 @@ pub fn loopback(port: u16) -> SocketAddr {
 /// All ports of a cluster, held so that no other program takes them before they are used.
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    front_door: Vec<TcpListener>,
+    shared_endpoint: Vec<TcpListener>,
     held: Vec<Held>,
 }
 
 /// The ports of one Region.
 #[derive(Debug)]
 pub(crate) struct Held {
-    door: Vec<TcpListener>,
+    proxy: Vec<TcpListener>,
     of_node: [(TcpListener, Option<TcpSocket>); 3],
 }
 
 impl Held {
-    /// Stops listening at the node's ports. Returns the listeners of the Region's door, and the reservation of those ports.
+    /// Stops listening at the node's ports. Returns the listeners of the Region's proxy, and the reservation of those ports.
     pub(crate) fn into_parts(self) -> (Vec<TcpListener>, NodePorts) {
         let placeholders = self.of_node.into_iter().filter_map(|(_listener, placeholder)| placeholder);
-        (self.door, NodePorts { _placeholders: placeholders.collect() })
+        (self.proxy, NodePorts { _placeholders: placeholders.collect() })
     }
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct PortError {
 }
 
 impl Reservation {
-    /// Takes the front door's port and all ports of `regions`. Doors listen on loopback, and also at `listen`.
+    /// Takes the shared endpoint's port and all ports of `regions`. Proxies listen on loopback, and also at `listen`.
     ///
     /// # Errors
     /// [`PortError`] names the first port that is in use.
@@ -103,17 +103,17 @@ impl Reservation {
         regions: &[(String, RegionPorts)],
         listen: Option<IpAddr>,
     ) -> Result<Self, PortError> {
-        let front_door = bind_door(base, listen, "front door")?;
+        let shared_endpoint = bind_proxy(base, listen, "shared endpoint")?;
         let mut held = Vec::new();
         for (region, ports) in regions {
             held.push(hold(region, ports, listen)?);
         }
-        Ok(Self { front_door, held })
+        Ok(Self { shared_endpoint, held })
     }
 
-    /// Returns the listeners of the front door, and the ports of each Region.
+    /// Returns the listeners of the shared endpoint, and the ports of each Region.
     pub(crate) fn into_parts(self) -> (Vec<TcpListener>, Vec<Held>) {
-        (self.front_door, self.held)
+        (self.shared_endpoint, self.held)
     }
 }
 
@@ -123,7 +123,7 @@ impl Reservation {
 /// [`PortError`] names the first port that is in use.
 pub(crate) fn hold(region: &str, ports: &RegionPorts, listen: Option<IpAddr>) -> Result<Held, PortError> {
     Ok(Held {
-        door: bind_door(ports.api.port(), listen, &format!("API of {region}"))?,
+        proxy: bind_proxy(ports.api.port(), listen, &format!("API of {region}"))?,
         of_node: [
             hold_for_node(ports.grpc, &format!("gRPC of {region}"))?,
             hold_for_node(ports.ops, &format!("operations of {region}"))?,
@@ -150,7 +150,7 @@ pub(crate) fn placeholder(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-fn bind_door(port: u16, listen: Option<IpAddr>, purpose: &str) -> Result<Vec<TcpListener>, PortError> {
+fn bind_proxy(port: u16, listen: Option<IpAddr>, purpose: &str) -> Result<Vec<TcpListener>, PortError> {
     let own = loopback(port);
     let addresses = match listen.map(|host| SocketAddr::new(host, port)) {
         Some(wanted) if wanted.ip().is_unspecified() => vec![wanted],

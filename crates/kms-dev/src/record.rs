@@ -5,7 +5,7 @@ mod content;
 
 pub(crate) use content::Content;
 
-use kms_failover::Use;
+use kms_failover::KeyUse;
 use kms_types::RegionName;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// Most recorded calls. They take about 400 MB.
 pub(crate) const CALLS_MAX: usize = 2_000_000;
 
-/// A call as a door saw it. Times count from the beginning of the scenario, and are zero before it.
+/// A call as a proxy saw it. Times count from the beginning of the scenario, and are zero before it.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) leg: Leg,
@@ -26,9 +26,9 @@ pub(crate) struct Call {
     pub(crate) region: RegionName,
     /// The Region whose answer it got. The agent may have asked another one.
     pub(crate) answered_by: RegionName,
-    /// The code with which that Region has refused the agent. The program may get home's error instead.
+    /// The code with which that Region has refused the agent. The program may get the local Region's error instead.
     pub(crate) refusal_to_agent: Option<Box<str>>,
-    pub(crate) usage: Arc<Use>,
+    pub(crate) usage: Arc<KeyUse>,
     /// See [`Content::digest`].
     pub(crate) digest: u64,
     /// See [`Content::context`].
@@ -49,7 +49,7 @@ pub(crate) enum Leg {
     /// The program has called a Region's own endpoint.
     ToRegion,
     /// The program has called the endpoint of all Regions.
-    ToFrontDoor,
+    ToSharedEndpoint,
     /// The program has called the agent.
     ToAgent,
     /// The agent has called a Region, for the program's call with this index.
@@ -135,7 +135,7 @@ impl Call {
     }
 }
 
-/// What a door knows of a call when it arrives.
+/// What a proxy knows of a call when it arrives.
 #[derive(Debug)]
 pub(crate) struct Arrival {
     pub(crate) leg: Leg,
@@ -160,7 +160,7 @@ pub(crate) struct Record {
 #[derive(Debug, Default)]
 struct Calls {
     all: Vec<Call>,
-    uses: BTreeSet<Arc<Use>>,
+    uses: BTreeSet<Arc<KeyUse>>,
     run: u32,
 }
 
@@ -232,7 +232,7 @@ impl Record {
     fn add(&self, region: &RegionName, is_struck: bool, arrival: Arrival) -> Option<usize> {
         let Arrival { leg, credential, operation, content, marks } = arrival;
         let caller = self.callers.lock().get(&credential).cloned().unwrap_or(credential);
-        let usage = Use { caller, keys: content.keys, operation };
+        let usage = KeyUse { caller, keys: content.keys, operation };
 
         let mut open = self.open.lock();
         let calls = open.as_mut().filter(|calls| calls.all.len() < CALLS_MAX)?;

@@ -23,8 +23,9 @@ pub struct RuntimeFile {
     pub data_dir: PathBuf,
     /// Unix socket of `meridian chaos`.
     pub control_socket: PathBuf,
-    /// URL of the front door.
-    pub front_door: String,
+    /// URL of the shared endpoint.
+    #[serde(rename = "front_door")]
+    pub shared_endpoint: String,
     /// Certificate of the authority.
     pub ca: PathBuf,
     /// Certificate of the operator.
@@ -64,7 +65,7 @@ impl RuntimeFile {
     /// Returns whether the cluster's APIs are served with TLS.
     #[must_use]
     pub fn has_tls(&self) -> bool {
-        self.front_door.starts_with("https:")
+        self.shared_endpoint.starts_with("https:")
     }
 
     /// Returns the URL of an API of this cluster at `ip:port`.

@@ -6,6 +6,7 @@ mod connections;
 mod diagnosis;
 mod evidence;
 mod file;
+mod key_uses;
 mod losses;
 mod observed;
 mod probe;
@@ -14,7 +15,6 @@ mod report;
 mod requests;
 mod run;
 mod subject;
-mod uses;
 mod verdict;
 
 #[cfg(test)]

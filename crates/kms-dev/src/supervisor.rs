@@ -44,7 +44,7 @@ pub(crate) enum ProcessState {
     Left,
 }
 
-/// A Region as the doors see it.
+/// A Region as the proxies see it.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) region: RegionName,

@@ -1,4 +1,4 @@
-//! Claims about relays, links, control socket and front door, with real sockets.
+//! Claims about relays, links, control socket and shared endpoint, with real sockets.
 
 use super::bandwidth::Lanes;
 use super::links::{LinkError, Links};
@@ -263,8 +263,8 @@ async fn fake_region(region: &'static str) -> SocketAddr {
     address
 }
 
-async fn ask(front_door: SocketAddr, region: Option<&str>) -> String {
-    let mut socket = TcpStream::connect(front_door).await.unwrap();
+async fn ask(shared_endpoint: SocketAddr, region: Option<&str>) -> String {
+    let mut socket = TcpStream::connect(shared_endpoint).await.unwrap();
     let scope = region.map(|region| {
         format!("authorization: AWS4-HMAC-SHA256 Credential=a/20260101/{region}/kms/aws4_request, Signature=0\r\n")
     });
@@ -279,7 +279,7 @@ async fn ask(front_door: SocketAddr, region: Option<&str>) -> String {
 }
 
 #[tokio::test]
-async fn front_door_sends_each_request_unchanged_to_its_region() {
+async fn shared_endpoint_sends_each_request_unchanged_to_its_region() {
     let regions = [(name("us-east-1"), fake_region("us").await), (name("eu-west-1"), fake_region("eu").await)];
     let routes = |states: [ProcessState; 2]| -> Vec<Route> {
         let routes = regions.iter().zip(states);
@@ -288,9 +288,9 @@ async fn front_door_sends_each_request_unchanged_to_its_region() {
     let (states, watched) = watch::channel(routes([ProcessState::Running, ProcessState::Running]));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let mut doors = Doors::new(watched, Arc::default(), None, drop).unwrap();
-    doors.open(None, vec![listener]).unwrap();
-    doors.routes().admit_calls();
+    let mut proxies = Proxies::new(watched, Arc::default(), None, drop).unwrap();
+    proxies.open(None, vec![listener]).unwrap();
+    proxies.routes().admit_calls();
 
     let answer = ask(address, Some("eu-west-1")).await;
     assert!(answer.contains("\r\n\r\neu\nPOST /?x=%20y HTTP/1.1\r\n"), "{answer}");
@@ -311,12 +311,12 @@ async fn calls_wait_for_the_start_and_a_dead_region_closes_their_connections() {
     let (states, watched) = watch::channel(vec![route.clone()]);
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let mut doors = Doors::new(watched, Arc::default(), None, drop).unwrap();
-    doors.open(None, vec![listener]).unwrap();
+    let mut proxies = Proxies::new(watched, Arc::default(), None, drop).unwrap();
+    proxies.open(None, vec![listener]).unwrap();
 
     let mut early = Box::pin(ask(address, Some("us-east-1")));
     tokio::time::timeout(Duration::from_millis(200), &mut early).await.unwrap_err();
-    doors.routes().admit_calls();
+    proxies.routes().admit_calls();
     assert!(early.await.starts_with("HTTP/1.1 200 "));
 
     // No server can listen at port 0.
@@ -377,7 +377,7 @@ fn port_in_use_is_named() {
     let holder = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let base = holder.local_addr().unwrap().port();
     let error = Reservation::take(base, &[], None).unwrap_err().to_string();
-    assert!(error.contains(&format!("port {base} (front door)")), "{error}");
+    assert!(error.contains(&format!("port {base} (shared endpoint)")), "{error}");
     let ports = ports::region_ports(8700, 2).unwrap();
     assert_eq!((ports.api.port(), ports.grpc.port(), ports.ops.port()), (8713, 8723, 8733));
     assert_eq!(ports::region_ports(65_530, 0), None);
@@ -408,9 +408,9 @@ async fn a_blockade_closes_open_connections_and_lets_no_new_one_complete() {
     let traffic = Arc::new(Traffic::default());
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let mut doors = Doors::new(watched, Arc::clone(&traffic), None, drop).unwrap();
-    doors.open(Some(&us), vec![listener]).unwrap();
-    doors.routes().admit_calls();
+    let mut proxies = Proxies::new(watched, Arc::clone(&traffic), None, drop).unwrap();
+    proxies.open(Some(&us), vec![listener]).unwrap();
+    proxies.routes().admit_calls();
 
     let mut open = TcpStream::connect(address).await.unwrap();
     let refusing = traffic.gates.block("us-east-1", Blockade::Refuse).await.unwrap();

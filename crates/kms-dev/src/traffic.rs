@@ -110,7 +110,7 @@ impl fmt::Display for CallFault {
     }
 }
 
-/// What the doors share: the faults in force, and the record.
+/// What the proxies share: the faults in force, and the record.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     rules: Mutex<Vec<Rule>>,

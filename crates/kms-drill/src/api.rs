@@ -28,7 +28,7 @@ pub(crate) async fn find(
         endpoint.caller().probe().await.map_err(|reason| {
             unavailable(format!(
                 "{reason}; applications could not use it. If they call another address, name it with --endpoint \
-                 {region}=URL. AWS_CA_BUNDLE names further authorities, and --no-api leaves the AWS API out"
+                 {region}=URL. AWS_CA_BUNDLE names further CAs, and --no-api leaves the AWS API out"
             ))
         })?;
         urls.insert(region.clone(), endpoint.url);

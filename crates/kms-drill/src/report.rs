@@ -171,7 +171,7 @@ impl Report {
             faults.push(format!("{} took longer than {within}", counted(applications.late_count, "application")));
         }
         if broken > 0 {
-            faults.push(format!("{} broken", counted(broken, "promise")));
+            faults.push(format!("{} failed", counted(broken, "check")));
         }
         if !faults.is_empty() {
             return (Tone::Broken, faults.join(", "));
@@ -185,12 +185,12 @@ impl Report {
             return (Tone::Untried, "Not every application could be judged".to_owned());
         }
 
-        let kept = counted(self.promises.len(), "promise");
+        let kept = counted(self.promises.len(), "check");
         match (applications.recovered_count, self.not_tried.len()) {
-            (0, 0) => (Tone::Kept, "Every promise was kept".to_owned()),
-            (_, 0) => (Tone::Kept, "Every application recovered, and every promise was kept".to_owned()),
-            (0, untried) => (Tone::Untried, format!("{kept} kept, {untried} not tried")),
-            (_, untried) => (Tone::Untried, format!("Every application recovered; {kept} kept, {untried} not tried")),
+            (0, 0) => (Tone::Kept, "Every check passed".to_owned()),
+            (_, 0) => (Tone::Kept, "Every application recovered, and every check passed".to_owned()),
+            (0, untried) => (Tone::Untried, format!("{kept} passed, {untried} not tried")),
+            (_, untried) => (Tone::Untried, format!("Every application recovered; {kept} passed, {untried} not tried")),
         }
     }
 

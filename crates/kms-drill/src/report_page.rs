@@ -35,7 +35,7 @@ pub(crate) fn of(report: &Report, signer: &RegionName) -> Page {
             primary: report.primary.clone(),
         },
         outage_label: "lost",
-        promises_heading: "Promises",
+        promises_heading: "Checks",
         promises: [report.promises.as_slice(), &report.not_tried].concat(),
         sections: report.impact.iter().map(keys_left).collect(),
         regions: report.regions.clone(),
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn the_page_has_the_figures_and_the_verdict() {
         let page = render(&report("r"));
-        for expected in ["1.42 s", "12,345", "1 promise broken", "<path class=\"failed\"", "<path class=\"slow\""] {
+        for expected in ["1.42 s", "12,345", "1 check failed", "<path class=\"failed\"", "<path class=\"slow\""] {
             assert!(page.contains(expected), "{expected}");
         }
     }
@@ -250,9 +250,9 @@ mod tests {
     #[test]
     fn a_promise_that_was_not_tried_shows_in_the_verdict() {
         let mut report = Report { promises: vec![Promise::judged("a", true, "")], ..report("r") };
-        assert!(render(&report).contains("Every promise was kept"));
+        assert!(render(&report).contains("Every check passed"));
         report.not_tried.push(Promise::not_tried("b", ""));
         let page = render(&report);
-        assert!(page.contains("1 promise kept, 1 not tried") && page.contains("mark untried\">not tried"), "{page}");
+        assert!(page.contains("1 check passed, 1 not tried") && page.contains("mark untried\">not tried"), "{page}");
     }
 }

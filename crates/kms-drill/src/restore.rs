@@ -114,9 +114,11 @@ async fn restore_keys(
     let note = match (&compared, &decrypted) {
         (Ok(0), _) => return not_restored(format!("{region} has no single-Region key.")),
         (Ok(keys), Some(Ok(decrypted))) => {
-            format!("{keys} single-Region keys of {region} are as before, and {decrypted} of them have decrypted.")
+            format!("{region} has its {} as before, and decrypts with {decrypted}.", counted(keys, "single-Region key"))
         }
-        (Ok(keys), _) => format!("{keys} single-Region keys of {region} are listed as before, but not all decrypt."),
+        (Ok(keys), _) => {
+            format!("{region} lists its {} as before, but a decryption failed.", counted(keys, "single-Region key"))
+        }
         (Err(reason), _) => format!("The single-Region keys of {region} are not restored: {reason}."),
     };
     stage.journal.step(if compared.is_ok() { "restored" } else { "not restored" }, note.clone());
@@ -142,6 +144,6 @@ mod tests {
     #[test]
     fn keys_that_have_decrypted_nothing_keep_no_promise() {
         let cases = [None, Some(Ok(0)), Some(Ok(1)), Some(Err(anyhow::anyhow!("refused")))];
-        assert_eq!(cases.map(|case| judge_decryptions(case).word()), ["not tried", "not tried", "kept", "broken"]);
+        assert_eq!(cases.map(|case| judge_decryptions(case).word()), ["not tried", "not tried", "passed", "failed"]);
     }
 }

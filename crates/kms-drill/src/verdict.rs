@@ -33,12 +33,12 @@ impl Promise {
         self.tried && !self.kept
     }
 
-    /// Returns `kept`, `broken` or `not tried`.
+    /// Returns `passed`, `failed` or `not tried`.
     pub const fn word(&self) -> &'static str {
         match (self.tried, self.kept) {
             (false, _) => "not tried",
-            (true, true) => "kept",
-            (true, false) => "broken",
+            (true, true) => "passed",
+            (true, false) => "failed",
         }
     }
 }
@@ -253,20 +253,20 @@ mod tests {
         let mut findings = good();
         assert_eq!(words(&findings), ["not tried", "not tried"]);
         findings.regions[1].endpoint_checks.calls = 3;
-        assert_eq!(words(&findings), ["kept", "not tried"]);
+        assert_eq!(words(&findings), ["passed", "not tried"]);
         assert_eq!(findings.judge()[5].finding, "No such call was made in eu-west-1. No credentials.");
         findings.regions[1].aws_api.calls = 3;
-        assert_eq!(words(&findings), ["kept", "kept"]);
+        assert_eq!(words(&findings), ["passed", "passed"]);
         findings.regions.push(region("sa-east-1", true, 0));
-        assert_eq!(words(&findings), ["not tried", "kept"], "it holds no replica, and was not called");
+        assert_eq!(words(&findings), ["not tried", "passed"], "it holds no replica, and was not called");
         findings.regions[1].aws_api.failed = 1;
-        assert_eq!(words(&findings), ["broken", "broken"]);
+        assert_eq!(words(&findings), ["failed", "failed"]);
     }
 
     #[test]
     fn grpc_is_tried_only_with_a_principal() {
         let word = |has_principal| Findings { has_principal, ..good() }.judge()[6].word();
-        assert_eq!([word(false), word(true)], ["not tried", "kept"]);
+        assert_eq!([word(false), word(true)], ["not tried", "passed"]);
     }
 
     /// Returns the findings of broken promises.

@@ -6,42 +6,42 @@ const OR_BY_POLICY: &str = "or allow it by an identity policy.";
 
 /// Why a Region does not serve a use, or why that is unknown. `Display` gives the sentence.
 ///
-/// `home` is the Region that serves the use today, `region` is another one, and `key` is the caller's name for the key.
+/// `local` is the Region that serves the use today, `region` is another one, and `key` is the caller's name for the key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the members have the same meaning in all variants")]
 pub enum Cause {
     /// Only one Region has the key.
-    NoReplica { key: String, home: String, is_multi_region: bool },
+    NoReplica { key: String, local: String, is_multi_region: bool },
     /// A Region lacks the key.
     NotInRegion { key: String, region: String },
     /// The key has a replica, but the alias is missing there or names another key.
-    AliasDiffers { alias: String, home: String, region: String },
+    AliasDiffers { alias: String, local: String, region: String },
     /// A Region refuses the call with this error code.
     Refused { region: String, code: String },
-    /// A grant allows the call at home, and none does elsewhere.
-    GrantAtHome { key: String, home: String },
-    /// A grant allows the call at home but not in this Region.
-    NoGrant { key: String, home: String, region: String },
-    /// The caller gets a new grant for each job, which only home can create.
-    ShortLivedGrant { home: String },
+    /// A grant allows the call in the local Region, and none does elsewhere.
+    GrantOnlyLocal { key: String, local: String },
+    /// A grant allows the call in the local Region but not in this Region.
+    NoGrant { key: String, local: String, region: String },
+    /// The caller gets a new grant for each job, which only the local Region can create.
+    ShortLivedGrant { local: String },
     /// The operation reads or changes what belongs to one Region.
-    OnlyAtHome { operation: &'static str, home: String },
+    OnlyLocal { operation: &'static str, local: String },
     /// The replica's key policy does not allow the call.
-    KeyPolicy { key: String, home: String, region: String },
+    KeyPolicy { key: String, local: String, region: String },
     /// A policy of the caller tests tags or aliases that the replica lacks.
-    TagsOrAliases { key: String, home: String, region: String },
-    /// A policy names home, in an ARN or in a condition.
-    RegionInPolicy { home: String, region: String },
+    TagsOrAliases { key: String, local: String, region: String },
+    /// A policy names the local Region, in an ARN or in a condition.
+    RegionInPolicy { local: String, region: String },
     /// The replica is in this `KeyState`.
     KeyState { region: String, state: String },
     /// The replica lacks the material version.
     NoMaterial { region: String },
-    /// The caller is only in home's principals file.
+    /// The caller is only in the local Region's principals file.
     UnknownCaller { region: String },
     /// A Region's principals file has another secret for the caller's access key.
     OtherSecret { region: String },
-    /// A Region may lack a secret, key or root with which home verified the call. `files` is a plural noun.
-    FilesMayDiffer { files: &'static str, home: String, region: String },
+    /// A Region may lack a secret, key or root with which the local Region verified the call. `files` is a plural noun.
+    FilesMayDiffer { files: &'static str, local: String, region: String },
     /// The caller's session works, but a Region would not issue the next one.
     NoRenewal { region: String },
     /// The answer depends on something that is not on record.
@@ -55,7 +55,7 @@ pub enum Cause {
     /// The agent cannot repeat the request, for the reason in this clause.
     NotRepeatable(String),
     /// The agent keeps a call in the Region that has refused it.
-    RefusedAtHome { home: String, code: String },
+    RefusedLocally { local: String, code: String },
     /// A Region does not show the agent which key an alias names.
     AliasUnverified { alias: String, region: String },
 }
@@ -74,16 +74,18 @@ impl Cause {
             Self::NotInRegion { key, region } => {
                 format!("Replicate {key} to {region}, and give the replica the same alias and permissions.")
             }
-            Self::AliasDiffers { alias, home, region } => format!(
-                "Let {alias} name the same key in {region} as in {home}. If programs there need it for another key, use \
+            Self::AliasDiffers { alias, local, region } => format!(
+                "Let {alias} name the same key in {region} as in {local}. If programs there need it for another key, use \
                  a new alias."
             ),
-            Self::GrantAtHome { key, .. } => format!("Create its grant on {key} in the other Regions, {OR_BY_POLICY}"),
+            Self::GrantOnlyLocal { key, .. } => {
+                format!("Create its grant on {key} in the other Regions, {OR_BY_POLICY}")
+            }
             Self::NoGrant { key, region, .. } => format!("Create its grant on {key} in {region}, {OR_BY_POLICY}"),
             Self::ShortLivedGrant { .. } => {
                 "Allow it by an identity policy or a lasting grant. None, if its access was meant to end.".to_owned()
             }
-            Self::OnlyAtHome { .. } => {
+            Self::OnlyLocal { .. } => {
                 "Let the program work without this call, and then list it as expected.".to_owned()
             }
             Self::KeyPolicy { key, region, .. } => format!("Allow it in the key policy of {key} in {region}."),
@@ -110,13 +112,13 @@ impl Cause {
             Self::OtherSecret { region } => {
                 format!("Correct principals.toml in {region}, or use a user of the cluster.")
             }
-            Self::FilesMayDiffer { files, home, region } => format!("Give {region} the same {files} as {home}."),
+            Self::FilesMayDiffer { files, local, region } => format!("Give {region} the same {files} as {local}."),
             Self::NoRenewal { region } => {
                 format!("Give {region} the same token issuers and principals, and allow it in the role's trust policy.")
             }
             Self::MissingFact(_) => "Try the call in another Region, for example with DryRun.".to_owned(),
-            Self::RefusedAtHome { home, .. } => {
-                format!("None, if that is intended. Otherwise allow the call in {home} again.")
+            Self::RefusedLocally { local, .. } => {
+                format!("None, if that is intended. Otherwise allow the call in {local} again.")
             }
             Self::Refused { region, code } => repair_of_refusal(region, code),
             Self::NoAnswer { region } => format!("Check {region} and the connection to it."),
@@ -151,32 +153,32 @@ fn repair_of_refusal(region: &str, code: &str) -> String {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoReplica { key, home, is_multi_region: true } => write!(f, "{key} has no replica outside {home}."),
-            Self::NoReplica { key, home, is_multi_region: false } => {
-                write!(f, "{key} has no replica outside {home}. This is a single-Region key.")
+            Self::NoReplica { key, local, is_multi_region: true } => write!(f, "{key} has no replica outside {local}."),
+            Self::NoReplica { key, local, is_multi_region: false } => {
+                write!(f, "{key} has no replica outside {local}. This is a single-Region key.")
             }
             Self::NotInRegion { key, region } => write!(f, "{key} has no replica in {region}."),
             Self::AliasDiffers { alias, region, .. } => {
                 write!(f, "{alias} does not name the key's replica in {region}.")
             }
             Self::Refused { region, code } => write!(f, "{region} refuses the call with {code}."),
-            Self::GrantAtHome { home, .. } => write!(f, "Its grant exists only in {home}."),
+            Self::GrantOnlyLocal { local, .. } => write!(f, "Its grant exists only in {local}."),
             Self::NoGrant { region, .. } => write!(f, "Its grant is missing in {region}."),
-            Self::ShortLivedGrant { home } => {
-                write!(f, "Its grant has ended, and grants on this key come and go. Only {home} can create the next.")
+            Self::ShortLivedGrant { local } => {
+                write!(f, "Its grant has ended, and grants on this key come and go. Only {local} can create the next.")
             }
-            Self::OnlyAtHome { operation, home } => write!(f, "Only {home} can serve {operation}."),
+            Self::OnlyLocal { operation, local } => write!(f, "Only {local} can serve {operation}."),
             Self::KeyPolicy { region, .. } => write!(f, "The key policy in {region} does not allow it."),
             Self::TagsOrAliases { region, .. } => {
                 write!(f, "Its policy tests the key's tags or aliases, and does not allow it in {region}.")
             }
-            Self::RegionInPolicy { home, region } => write!(f, "A policy allows it in {home}, but not in {region}."),
+            Self::RegionInPolicy { local, region } => write!(f, "A policy allows it in {local}, but not in {region}."),
             Self::KeyState { region, state } => write!(f, "The key's state in {region} is {state}."),
             Self::NoMaterial { region } => write!(f, "{region} lacks the version of the key material that it needs."),
             Self::UnknownCaller { region } => write!(f, "{region} does not know this principal."),
             Self::OtherSecret { region } => write!(f, "Its access key has another secret in {region}."),
-            Self::FilesMayDiffer { files, home, region } => {
-                write!(f, "The {files} in {region} may differ from those in {home}.")
+            Self::FilesMayDiffer { files, local, region } => {
+                write!(f, "The {files} in {region} may differ from those in {local}.")
             }
             Self::NoRenewal { region } => write!(f, "It works until its session ends, which {region} would not renew."),
             Self::MissingFact(fact) => write!(f, "The answer depends on something unknown: {fact}."),
@@ -190,8 +192,8 @@ impl fmt::Display for Cause {
                  agent started.",
             ),
             Self::NotRepeatable(reason) => write!(f, "The agent cannot repeat the request: {reason}."),
-            Self::RefusedAtHome { home, code } => {
-                write!(f, "{home} has refused this call with {code}, and has not allowed it since.")
+            Self::RefusedLocally { local, code } => {
+                write!(f, "{local} has refused this call with {code}, and has not allowed it since.")
             }
             Self::AliasUnverified { alias, region } => {
                 write!(f, "The agent needs kms:DescribeKey to see which key {alias} names in {region}.")

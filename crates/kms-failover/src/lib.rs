@@ -1,13 +1,13 @@
 //! The choice of a Region, for the agent and the Kubernetes plugin: their order, and when the next one is asked.
 //!
-//! The callers decide what makes a Region usable, and which answers count as failures. [`Use`] and [`Cause`] give all
+//! The callers decide what makes a Region usable, and which answers count as failures. [`KeyUse`] and [`Cause`] give all
 //! tools the same words for what does not fail over.
 
 mod cause;
-mod uses;
+mod key_uses;
 
 pub use cause::Cause;
-pub use uses::{Use, caller_name};
+pub use key_uses::{KeyUse, caller_name};
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -16,11 +16,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// Returns the positions of the usable Regions, and then those of the others, which may have recovered. In both groups
-/// `home` comes first, and the rest keep their order.
-pub fn order(regions: usize, home: usize, is_usable: impl Fn(usize) -> bool) -> Vec<usize> {
+/// `local` comes first, and the rest keep their order.
+pub fn order(regions: usize, local: usize, is_usable: impl Fn(usize) -> bool) -> Vec<usize> {
     let mut order: Vec<usize> = (0..regions).collect();
     // Each Region is asked once, because its state can change during the sort.
-    order.sort_by_cached_key(|region| (!is_usable(*region), *region != home));
+    order.sort_by_cached_key(|region| (!is_usable(*region), *region != local));
     order
 }
 
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn usable_regions_come_first_and_the_home_region_leads_its_group() {
+    fn usable_regions_come_first_and_the_local_region_leads_its_group() {
         assert_eq!(order(3, 1, |_| true), [1, 0, 2]);
         assert_eq!(order(3, 1, |region| region != 1), [0, 2, 1]);
         assert_eq!(order(3, 1, |region| region == 2), [2, 1, 0]);

@@ -25,7 +25,13 @@ impl Certificate {
         let versions = Mutex::new(files.versions());
         let credentials = of_principal(&files, &cluster_id)?;
         let tls = Arc::new(ClientTls::new(credentials.client_config()?));
-        let calls = PeerCalls { cluster_id, tls, revocations: Revocations::default(), user_agent: USER_AGENT.into() };
+        let calls = PeerCalls {
+            cluster_id,
+            tls,
+            revocations: Revocations::default(),
+            user_agent: USER_AGENT.into(),
+            connect_timeout: kms_tls::CONNECT_TIMEOUT,
+        };
         Ok(Self { files, calls, validity: Mutex::new(credentials.validity()), versions })
     }
 

@@ -1,4 +1,4 @@
-//! The plugin's metrics. docs/kubernetes.md describes them.
+//! The plugin's metrics. docs/integrations.md#kubernetes-secrets describes them.
 #![expect(clippy::expect_used, reason = "names and labels are constants, and each family is registered once")]
 
 use kms_types::RegionName;

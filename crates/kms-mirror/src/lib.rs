@@ -1,7 +1,7 @@
 //! The process of an audit mirror. It follows every Region's log, and keeps a verified copy in a directory.
 //!
 //! `kms-audit` has the files and their rules. This crate adds the network and the clock: `copier` stores each Region's
-//! stream and reports back, `evidence` saves the keys and checkpoints, and `upkeep` compresses and removes old pieces.
+//! stream and reports back, `evidence` saves the keys and checkpoints, and `upkeep` compresses and removes old segments.
 
 mod copier;
 mod evidence;
@@ -27,19 +27,19 @@ use tokio_util::sync::CancellationToken;
 pub struct Options {
     /// Its directory. It is created if its parent exists.
     pub to: PathBuf,
-    /// Time for which a closed piece stays a plain file, so that a shipper can finish it.
+    /// Time for which a closed segment stays a plain file, so that a shipper can finish it.
     pub compress_after: Duration,
     /// Whether it leaves out altered lines, instead of stopping there.
     pub skips_damage: bool,
-    /// What happens to old pieces.
-    pub old_pieces: OldPieces,
-    /// Which pieces are old.
+    /// What happens to old segments.
+    pub old_segments: OldSegments,
+    /// Which segments are old.
     pub retention: Retention,
 }
 
-/// What happens to a mirror's old pieces.
+/// What happens to a mirror's old segments.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OldPieces {
+pub enum OldSegments {
     /// Nothing.
     Stay,
     /// They are deleted.
@@ -48,7 +48,7 @@ pub enum OldPieces {
     MoveTo(PathBuf),
 }
 
-/// What the work on closed pieces needs to know about the streams.
+/// What the work on closed segments needs to know about the streams.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     /// Bytes of all records that were received.
@@ -64,7 +64,7 @@ struct Shared {
     reports: Reports,
     progress: Mutex<Progress>,
     space: MirrorSpace,
-    /// Why old pieces are not removed. The Regions show it in their status, since a mirror has no port.
+    /// Why old segments are not removed. The Regions show it in their status, since a mirror has no port.
     retention_failure: Mutex<Option<String>>,
     note: fn(String),
 }
@@ -79,7 +79,7 @@ pub async fn run(
     note: fn(String),
     shutdown: CancellationToken,
 ) -> Result<()> {
-    if let OldPieces::MoveTo(archive) = &mut options.old_pieces {
+    if let OldSegments::MoveTo(archive) = &mut options.old_segments {
         // The signed notes name the archive, so it must not depend on the current directory.
         *archive = std::path::absolute(&*archive)?;
         if archive.starts_with(std::path::absolute(&options.to)?) {

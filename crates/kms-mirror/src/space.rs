@@ -16,7 +16,7 @@ pub(crate) struct MirrorSpace(Mutex<Samples>);
 struct Samples {
     start: Option<Instant>,
     history: SpaceHistory,
-    /// Each of them has an open piece on the volume.
+    /// Each of them has an open segment on the volume.
     regions: BTreeSet<RegionName>,
 }
 

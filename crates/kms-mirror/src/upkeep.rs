@@ -1,6 +1,6 @@
-//! Summarises and compresses the mirror's closed pieces, and archives or deletes the old ones.
+//! Summarises and compresses the mirror's closed segments, and archives or deletes the old ones.
 
-use crate::{OldPieces, Progress, Shared};
+use crate::{OldSegments, Progress, Shared};
 use kms_audit::{
     ArchiveError, ArchiveNote, CheckpointCopy, MirrorRetention, MirrorUpkeep, PlainLimits, Pulse, RegionKeys,
     SignedArchiveNote, Uuid, remember_mounts,
@@ -19,9 +19,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Shortest time between two rounds.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Longest time between two rounds. Pieces also grow old without new records.
+/// Longest time between two rounds. Segments also grow old without new records.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Bytes of new records after which a piece may have closed.
+/// Bytes of new records after which a segment may have closed.
 const ROUND_BYTES: u64 = 1024 * 1024;
 /// Longest wait for one Region to sign a note.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The state that outlasts a round, including the warnings that were printed.
 #[derive(Default)]
 struct Upkeep {
-    pieces: MirrorUpkeep,
+    segments: MirrorUpkeep,
     has_warned_of_space: bool,
     compression_failure: Option<String>,
 }
@@ -47,7 +47,7 @@ struct Round {
 
 /// Runs rounds until shutdown.
 pub(crate) async fn run(shared: &Arc<Shared>, followers: &Arc<Followers>, shutdown: &CancellationToken) {
-    if let OldPieces::MoveTo(archive) = &shared.options.old_pieces {
+    if let OldSegments::MoveTo(archive) = &shared.options.old_segments {
         remember_mounts(archive);
     }
 
@@ -95,7 +95,7 @@ async fn watch(round: Arc<Round>, mut upkeep: Upkeep) -> Upkeep {
             return Upkeep::default();
         }
 
-        let is_stalled = silence >= Pulse::STALLED && round.shared.options.old_pieces != OldPieces::Stay;
+        let is_stalled = silence >= Pulse::STALLED && round.shared.options.old_segments != OldSegments::Stay;
         if std::mem::replace(&mut was_stalled, is_stalled) != is_stalled {
             round.report(is_stalled.then_some(ArchiveError::Stalled));
         }
@@ -105,7 +105,7 @@ async fn watch(round: Arc<Round>, mut upkeep: Upkeep) -> Upkeep {
 impl Round {
     fn run(&self, upkeep: &mut Upkeep) {
         let compressed = self.compress(upkeep);
-        let failure = compressed.err().map(|error| format!("meridian: a closed piece stays uncompressed: {error}"));
+        let failure = compressed.err().map(|error| format!("meridian: a closed segment stays uncompressed: {error}"));
         if let Some(text) = &failure
             && upkeep.compression_failure != failure
         {
@@ -114,7 +114,7 @@ impl Round {
         upkeep.compression_failure = failure;
 
         if let Some(time) = self.progress.upkeep_time {
-            let removed = self.remove_old(&mut upkeep.pieces, time);
+            let removed = self.remove_old(&mut upkeep.segments, time);
             if !self.stop.is_cancelled() {
                 self.report(removed.err());
             }
@@ -132,11 +132,11 @@ impl Round {
             unchanged_since: SystemTime::now().checked_sub(options.compress_after).unwrap_or(SystemTime::UNIX_EPOCH),
             keep_bytes: options.retention.keep_bytes,
         };
-        let was_early = upkeep.pieces.compress(directory, limits, &|| self.continues())?;
+        let was_early = upkeep.segments.compress(directory, limits, &|| self.continues())?;
 
         if was_early && !std::mem::replace(&mut upkeep.has_warned_of_space, true) {
             note(
-                "meridian: warning: plain pieces take a quarter of the volume or half of --keep-bytes, so they are compressed \
+                "meridian: warning: plain segments take a quarter of the volume or half of --keep-bytes, so they are compressed \
                  before --compress-after has passed. A shipper that is that far behind misses their records."
                     .to_owned(),
             );
@@ -145,12 +145,12 @@ impl Round {
     }
 
     /// `upkeep_time` is the latest time that a Region has reported.
-    fn remove_old(&self, pieces: &mut MirrorUpkeep, upkeep_time: Timestamp) -> Result<(), ArchiveError> {
+    fn remove_old(&self, segments: &mut MirrorUpkeep, upkeep_time: Timestamp) -> Result<(), ArchiveError> {
         let Shared { options, directory, .. } = &*self.shared;
-        let archive = match &options.old_pieces {
-            OldPieces::Stay => return Ok(()),
-            OldPieces::Expire => None,
-            OldPieces::MoveTo(archive) => {
+        let archive = match &options.old_segments {
+            OldSegments::Stay => return Ok(()),
+            OldSegments::Expire => None,
+            OldSegments::MoveTo(archive) => {
                 remember_mounts(archive);
                 Some(archive.as_path())
             }
@@ -172,7 +172,7 @@ impl Round {
             now: upkeep_time.min(Timestamp::from_millis(own_time)),
             sign: &|note| sign(note).unwrap_or(Err(ArchiveError::Stopped)),
         };
-        while !pieces.remove_old(directory, old, &|| self.continues())?.is_empty() {}
+        while !segments.remove_old(directory, old, &|| self.continues())?.is_empty() {}
         Ok(())
     }
 
@@ -206,9 +206,9 @@ impl Round {
 
     /// Sets the failure that the Regions show, and prints it unless it is the same as before.
     fn report(&self, failure: Option<ArchiveError>) {
-        let cause = failure.map(|error| match &self.shared.options.old_pieces {
-            OldPieces::MoveTo(archive) => format!("--archive-to {}: {}", archive.display(), with_causes(&error)),
-            OldPieces::Stay | OldPieces::Expire => with_causes(&error),
+        let cause = failure.map(|error| match &self.shared.options.old_segments {
+            OldSegments::MoveTo(archive) => format!("--archive-to {}: {}", archive.display(), with_causes(&error)),
+            OldSegments::Stay | OldSegments::Expire => with_causes(&error),
         });
 
         let before = std::mem::replace(&mut *self.shared.retention_failure.lock(), cause.clone());

@@ -20,7 +20,7 @@ mod written;
 pub use attestation_roots::load_attestation_roots;
 pub use backup_recipient::read_recipient;
 pub use environment::{runtime_directory, system_authorities};
-pub(crate) use node_toml::OldPieces;
+pub(crate) use node_toml::OldSegments;
 pub use node_toml::{
     ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, KEEP_BYTES, KEEP_DAYS,
     Limits, LogConfig, LogFormat, MemoryKey, NodeConfig, Peer, RaftConfig, RateQuotas, RootKeyProvider,

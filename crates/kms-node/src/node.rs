@@ -50,8 +50,8 @@ use identity::{Identity, identities};
 use key_hierarchy::kek_rotation::{KekRotation, KekRotationParts};
 use key_hierarchy::{KeyHierarchy, region_keys};
 use keys::key_figures::CountedRequests;
+use keys::quarantine::Quarantine;
 use keys::reconciler::{self, Observer, PendingKeys};
-use keys::set_aside::SetAside;
 use keys::unacknowledged::Unacknowledged;
 use keys::workers::WorkerThreads;
 use keys::{Keys, last_uses, local_replicas, missing_material};
@@ -345,7 +345,7 @@ async fn build(
     let forwarder = forwarding::Forwarder::new(config, control.clone(), dialer);
     let api = Arc::new(api::Front::new(config, api, forwarder, traces.clone()));
     let lease = StoredLease::open(identity.identities.lease(), &store, &control)?;
-    let set_aside = Arc::new(SetAside::open(&store, control.is_copy()?)?);
+    let set_aside = Arc::new(Quarantine::open(&store, control.is_copy()?)?);
     let made = BackupHistory::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?;
     let placement = Arc::new(backups::placement::Placement::of(config));
     let handles = Handles {
@@ -451,7 +451,7 @@ fn settings(
     settings.day_length = config.day_length;
     settings.quotas = config.quotas;
     settings.requests_max = config.limits.requests_max;
-    settings.turn_deadline = config.limits.api_request_timeout / 2;
+    settings.slot_deadline = config.limits.api_request_timeout / 2;
     settings.lets_callers_choose = config.is_development;
     settings.key_series = config.key_series;
     settings.unknown_principals = config.unknown_principals;
@@ -538,7 +538,7 @@ async fn start_control(
     let mut settings =
         ControlConfig::new(config.cluster_id.clone(), config.region.clone(), config.node_id, members, config.bootstrap);
     settings.is_offline = purpose == Purpose::Export;
-    settings.founding_wait_ms = millis(config.raft.founding_wait);
+    settings.founding_wait_ms = millis(config.raft.bootstrap_wait);
     settings.members_file = config.bootstrap.then(|| config.members_file.clone());
     settings.heartbeat_ms = millis(config.raft.heartbeat);
     settings.election_min_ms = millis(config.raft.election_timeout_min);

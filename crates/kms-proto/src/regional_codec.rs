@@ -5,10 +5,10 @@
 //! A node loads all rows at start except wrapped material and the tombstones of grants, which it reads when needed.
 
 mod grant;
-mod held_date;
 mod last_use;
 mod record;
 pub(crate) mod stamps;
+mod suspension;
 
 pub use crate::format::Row;
 pub use stamps::removal_key;
@@ -35,7 +35,7 @@ const RESTORATION_PREFIX: u8 = 0x15;
 /// First byte of the row of a destroyed key that the control log does not have on record yet.
 pub const UNREPORTED_PREFIX: u8 = 0x16;
 /// First byte of the row of a held date.
-pub const HELD_DATE_PREFIX: u8 = 0x17;
+pub const SUSPENSION_PREFIX: u8 = 0x17;
 /// First byte of the row of a key's stamps.
 pub const STAMPS_PREFIX: u8 = 0x40;
 /// First byte of the row of a tombstone.
@@ -51,7 +51,7 @@ pub const STATE_PREFIXES: [u8; 9] = [
     GRANT_PREFIX,
     LAST_USE_PREFIX,
     UNREPORTED_PREFIX,
-    HELD_DATE_PREFIX,
+    SUSPENSION_PREFIX,
     STAMPS_PREFIX,
     REMOVAL_PREFIX,
     UNSTAMPED_PREFIX,
@@ -106,8 +106,10 @@ pub fn change_to_row(change: &RegionalChange) -> Row {
             Row { key: of_key(UNREPORTED_PREFIX, key_id), value: Some(message.encode_to_vec()) }
         }
         RegionalChange::DeleteUnreported(key_id) => Row { key: of_key(UNREPORTED_PREFIX, key_id), value: None },
-        RegionalChange::PutHeldDate(date) => Row { key: held_date::key(date), value: Some(held_date::VALUE.to_vec()) },
-        RegionalChange::DeleteHeldDate(date) => Row { key: held_date::key(date), value: None },
+        RegionalChange::PutSuspension(date) => {
+            Row { key: suspension::key(date), value: Some(suspension::VALUE.to_vec()) }
+        }
+        RegionalChange::DeleteSuspension(date) => Row { key: suspension::key(date), value: None },
     }
 }
 
@@ -159,7 +161,7 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<RegionalChange, FormatE
             UNREPORTED.version(message.format)?;
             RegionalChange::PutUnreported(parse_key_id(rest)?)
         }
-        Some((&HELD_DATE_PREFIX, rest)) => RegionalChange::PutHeldDate(held_date::parse(rest)?),
+        Some((&SUSPENSION_PREFIX, rest)) => RegionalChange::PutSuspension(suspension::parse(rest)?),
         _ => return Err(ROW.error("unknown kind of row")),
     };
     let row = change_to_row(&change);

@@ -3,13 +3,13 @@
 mod destroyed;
 mod due;
 mod former_keys;
+mod quarantine;
 mod recovery;
 mod review;
-mod set_aside;
 mod synchronise;
 
 pub use former_keys::FormerKeys;
-pub use set_aside::SetAsideError;
+pub use quarantine::QuarantineError;
 
 /// Progress of a piece of background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

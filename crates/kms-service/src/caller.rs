@@ -2,7 +2,7 @@
 //! authentication creates a [`Caller`].
 
 use crate::draft::{Draft, Subject};
-use crate::{Committed, RequestId, ThrottleCause, Turn};
+use crate::{Committed, RequestId, Slot, ThrottleCause};
 use kms_attestation::Attestation;
 use kms_audit::{Elements, Member};
 use kms_core::control::{ControlOutcome, Refusal};
@@ -119,8 +119,8 @@ pub struct TlsConnection {
 #[derive(Debug, Default)]
 pub struct AuditDetails {
     collected: Mutex<Collected>,
-    /// The request's turn. It is kept here so that it lasts until the record is durable.
-    turn: Mutex<Option<Turn>>,
+    /// The request's slot. It is kept here so that it lasts until the record is durable.
+    slot: Mutex<Option<Slot>>,
     /// Only a request that can change something has a draft.
     pub(crate) draft: OnceLock<Box<Mutex<Draft>>>,
 }
@@ -144,7 +144,7 @@ pub struct Collected {
     pub failover_from: Option<RegionName>,
     /// The Region whose loss the caller only rehearses with this request.
     pub failover_check: Option<RegionName>,
-    /// Whether the caller says that the agent has relayed the request to its home.
+    /// Whether the caller says that the agent has relayed the request to its local Region.
     pub is_via_agent: bool,
     /// Whether the caller says that the agent could not sign the request for another Region.
     pub is_unsignable: bool,
@@ -363,7 +363,7 @@ impl AuditDetails {
         self.collected.lock().failover_from = Some(region);
     }
 
-    /// Records that the agent has relayed the request to its home. No decision depends on it.
+    /// Records that the agent has relayed the request to its local Region. No decision depends on it.
     pub fn came_via_agent(&self) {
         self.collected.lock().is_via_agent = true;
     }
@@ -378,15 +378,15 @@ impl AuditDetails {
         self.collected.lock().failover_check = Some(region);
     }
 
-    /// Keeps the request's turn.
-    pub(crate) fn hold(&self, turn: Turn) {
-        *self.turn.lock() = Some(turn);
+    /// Keeps the request's slot.
+    pub(crate) fn hold(&self, slot: Slot) {
+        *self.slot.lock() = Some(slot);
     }
 
     /// Passes the request's turn on, if it has one.
-    pub(crate) fn release_turn(&self) {
-        let turn = self.turn.lock().take();
-        drop(turn);
+    pub(crate) fn release_slot(&self) {
+        let slot = self.slot.lock().take();
+        drop(slot);
     }
 
     /// Records that the request was throttled before it had any effect.

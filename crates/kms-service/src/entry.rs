@@ -2,7 +2,7 @@
 
 use kms_core::control::KeySet;
 use kms_core::disable::{DisableOrder, Orders};
-use kms_core::recovery::set_aside;
+use kms_core::recovery::quarantine;
 use kms_core::regional::{KeyRecord, LocalMaterial};
 use kms_core::{RotationSchedule, state_matrix};
 use kms_policy::{DocumentKind, KeyFacts, MultiRegionKeyType, PolicyDocument};
@@ -20,7 +20,7 @@ use crate::{KmsError, ReplicaAccess};
 /// A key resource of this Region with all data that requests need. It is immutable. Each change publishes a new one.
 #[derive(Debug)]
 pub struct KeyEntry {
-    home: Arc<Home>,
+    local: Arc<Local>,
     /// Independent properties.
     pub record: Arc<KeyRecord>,
     /// Shared properties of a multi-Region key.
@@ -36,20 +36,20 @@ pub struct KeyEntry {
     pub(crate) order: DisableOrder,
     /// The time by which expiries are judged. Each expiry publishes a new entry.
     as_of: Timestamp,
-    /// Whether requests may use the key; see [`set_aside::is_held`].
+    /// Whether requests may use the key; see [`quarantine::is_held`].
     pub is_held: bool,
 }
 
 /// The place of a Region's keys in their ARNs. All entries share it.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct Local {
     pub(crate) partition: Partition,
     pub(crate) region: RegionName,
     /// The text of an ARN up to its account.
     arn_prefix: String,
 }
 
-impl Home {
+impl Local {
     pub(crate) fn new(partition: Partition, region: RegionName) -> Self {
         Self { arn_prefix: format!("arn:{partition}:kms:{region}:"), partition, region }
     }
@@ -67,16 +67,16 @@ impl KeyEntry {
     /// Joins regional record and key set. `policy` is the compiled policy of the record.
     #[must_use]
     pub(crate) fn new(
-        home: Arc<Home>,
+        local: Arc<Local>,
         record: Arc<KeyRecord>,
         set: Option<Arc<KeySet>>,
         policy: Arc<PolicyDocument>,
         aliases: Box<[AliasName]>,
         live: Arc<Live>,
     ) -> Self {
-        let is_held = set_aside::is_held(&home.region, set.as_deref(), &record);
+        let is_held = quarantine::is_held(&local.region, set.as_deref(), &record);
         Self {
-            home,
+            local,
             is_held,
             state: record.state(),
             order: DisableOrder::NONE,
@@ -111,14 +111,14 @@ impl KeyEntry {
     #[must_use]
     pub fn arn(&self) -> KeyArn {
         let KeyRecord { account, key_id, .. } = *self.record;
-        KeyArn { partition: self.home.partition, region: self.home.region.clone(), account, key_id }
+        KeyArn { partition: self.local.partition, region: self.local.region.clone(), account, key_id }
     }
 
     /// Returns the ARN as text. Storing it would add a seventh to the memory of a key.
     #[must_use]
     pub fn arn_text(&self) -> Arc<str> {
         let KeyRecord { account, key_id, .. } = &*self.record;
-        let text = [self.home.arn_prefix.as_bytes(), account.as_bytes(), b":key/", key_id.as_bytes()].concat();
+        let text = [self.local.arn_prefix.as_bytes(), account.as_bytes(), b":key/", key_id.as_bytes()].concat();
         // All parts are ASCII.
         str::from_utf8(&text).unwrap_or_default().into()
     }
@@ -158,7 +158,7 @@ impl KeyEntry {
     /// Returns whether this Region is the primary of a multi-Region key.
     #[must_use]
     pub fn is_primary(&self) -> bool {
-        self.set.as_ref().is_some_and(|set| set.primary == self.home.region)
+        self.set.as_ref().is_some_and(|set| set.primary == self.local.region)
     }
 
     /// Returns the schedule of automatic rotation, `None` if it is off.

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// Most attempts of a change while changes of other Regions come first.
 const ATTEMPTS_MAX: usize = 10;
-/// Most changes that wait for their turn in one Region. Terraform makes 10 calls at a time by default.
+/// Most changes that wait for the lock in one Region. Terraform makes 10 calls at a time by default.
 const WAITING_MAX: usize = 64;
 /// Longest wait of an attempt until this Region has applied everything that is committed.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ const CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
 /// Makes the changes of one Region one after another, because concurrent ones would refuse each other. Each waiting
 /// change holds a reference, and the deadline of its request ends its wait.
 #[derive(Debug, Default)]
-pub(crate) struct Turns(Arc<Mutex<()>>);
+pub(crate) struct IamLock(Arc<Mutex<()>>);
 
 /// Authenticates the request of a call again, by the present directory.
 pub type Reauthenticate<'a> = &'a (dyn Fn() -> Option<Arc<Identity>> + Sync);
@@ -141,7 +141,7 @@ impl Service {
         let authorise = |caller: &Caller, directory: AccountDirectory<'_>, change: &Change| {
             directory.authorise(IamCall { caller, action }, name, directory.find(name).as_ref(), Some(change))
         };
-        // A caller without permission takes no turn, and causes no work in other Regions.
+        // A caller without permission takes no lock, and causes no work in other Regions.
         self.read_account(caller.account(), |directory| authorise(caller, directory, &change))?;
         let permit = |directory: AccountDirectory<'_>, change: &Change| {
             let identity = reauthenticate().filter(|identity| identity.access_key_id == caller.identity.access_key_id);
@@ -186,11 +186,11 @@ impl Service {
         permit: Permit<'_>,
     ) -> Result<Changed, IdentityError> {
         let change = self.checked_change(name.kind, change)?;
-        let turns = Arc::clone(&self.turns().0);
-        if Arc::strong_count(&turns) > WAITING_MAX {
+        let lock = Arc::clone(&self.iam_lock().0);
+        if Arc::strong_count(&lock) > WAITING_MAX {
             return Err(IdentityError::Busy);
         }
-        let _turn = turns.lock().await;
+        let _guard = lock.lock().await;
         for _ in 0..ATTEMPTS_MAX {
             // After the barrier, authentication too has every change up to `seen`.
             let seen = self.published().read(|_, control| control.journal_end());
@@ -203,7 +203,7 @@ impl Service {
         Err(IdentityError::Busy)
     }
 
-    /// Makes an operator's change with a command of `command.rs`, without waiting for its turn.
+    /// Makes an operator's change with a command of `command.rs`, without waiting for the lock.
     pub(crate) async fn change_at_once(
         &self,
         account: AccountId,

@@ -33,11 +33,11 @@ impl fmt::Display for KeyRegions {
 }
 
 impl Service {
-    /// Returns the keys of a request that fails over from `home`. A denied caller gets none.
+    /// Returns the keys of a request that fails over from `local`. A denied caller gets none.
     ///
-    /// A `home` that has left the cluster counts as a holder, so that its programs keep working after its removal.
+    /// A `local` that has left the cluster counts as a holder, so that its programs keep working after its removal.
     #[must_use]
-    pub fn key_regions(&self, details: &AuditDetails, home: &RegionName) -> Vec<KeyRegions> {
+    pub fn key_regions(&self, details: &AuditDetails, local: &RegionName) -> Vec<KeyRegions> {
         let collected = details.collected();
         if !collected.decision.is_some_and(|decision| decision.is_allowed()) {
             return Vec::new();
@@ -48,8 +48,8 @@ impl Service {
             let mut regions = BTreeSet::from([self.region().clone()]);
             if let Some(set) = &self.published().key(&arn.key_id)?.set {
                 regions.extend(set.holders.keys().cloned());
-                if !regions.contains(home) && !self.published().read(|_, control| control.takes_keys(home)) {
-                    regions.insert(home.clone());
+                if !regions.contains(local) && !self.published().read(|_, control| control.takes_keys(local)) {
+                    regions.insert(local.clone());
                 }
             }
             Some(KeyRegions { arn, regions })

@@ -17,7 +17,7 @@ const STALE: Duration = Duration::from_secs(3600);
 
 /// One successful use of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Use {
+pub(crate) struct KeyUse {
     pub(crate) operation: KmsOperation,
     pub(crate) at: Timestamp,
     pub(crate) request_id: RequestId,
@@ -40,7 +40,7 @@ pub(crate) struct LastUseCell {
 
 impl LastUseCell {
     /// Records a use. Returns whether it is the first since the last one was taken for saving.
-    fn note(&self, used: &Use) -> bool {
+    fn note(&self, used: &KeyUse) -> bool {
         // A concurrent writer records a use of the same instant.
         self.write(used);
         !self.unsaved.swap(true, Ordering::AcqRel)
@@ -51,12 +51,12 @@ impl LastUseCell {
         self.stored_at.store(saved.at.millis(), Ordering::Relaxed);
         let request_id = RequestId::from_bytes(saved.request_id);
         if self.read().is_none_or(|noted| noted.at < saved.at) {
-            self.write(&Use { operation: saved.operation, at: saved.at, request_id });
+            self.write(&KeyUse { operation: saved.operation, at: saved.at, request_id });
         }
     }
 
     /// Returns the last use, if any.
-    pub(crate) fn read(&self) -> Option<Use> {
+    pub(crate) fn read(&self) -> Option<KeyUse> {
         loop {
             let before = self.sequence.load(Ordering::Acquire);
             let at_and_operation = self.at_and_operation.load(Ordering::Relaxed);
@@ -70,7 +70,7 @@ impl LastUseCell {
     }
 
     /// Takes the last use for saving. A later use is unsaved again.
-    fn take(&self) -> Option<Use> {
+    fn take(&self) -> Option<KeyUse> {
         self.unsaved.swap(false, Ordering::AcqRel);
         self.read()
     }
@@ -79,7 +79,7 @@ impl LastUseCell {
         Duration::from_millis(self.stored_at.load(Ordering::Relaxed).abs_diff(at.millis()))
     }
 
-    fn write(&self, used: &Use) {
+    fn write(&self, used: &KeyUse) {
         let sequence = self.sequence.load(Ordering::Relaxed);
         let writing = sequence | 1;
         let claimed = self.sequence.compare_exchange(sequence & !1, writing, Ordering::Acquire, Ordering::Relaxed);
@@ -96,18 +96,18 @@ impl LastUseCell {
     }
 }
 
-fn pack(used: &Use) -> (u64, [u64; 2]) {
+fn pack(used: &KeyUse) -> (u64, [u64; 2]) {
     let id = u128::from_be_bytes(*used.request_id.as_bytes());
     let half = |bits: u128| u64::try_from(bits & u128::from(u64::MAX)).unwrap_or_default();
     ((used.at.millis() << 8) | used.operation as u64, [half(id >> 64), half(id)])
 }
 
-fn unpack(at_and_operation: u64, high: u64, low: u64) -> Option<Use> {
+fn unpack(at_and_operation: u64, high: u64, low: u64) -> Option<KeyUse> {
     let at = Timestamp::from_millis(at_and_operation >> 8);
     let code = usize::try_from(at_and_operation & 0xff).ok()?;
     let operation = *KmsOperation::ALL.get(code)?;
     let request_id = RequestId::from_bytes(((u128::from(high) << 64) | u128::from(low)).to_be_bytes());
-    (at_and_operation != 0).then_some(Use { operation, at, request_id })
+    (at_and_operation != 0).then_some(KeyUse { operation, at, request_id })
 }
 
 impl Service {
@@ -116,7 +116,7 @@ impl Service {
         let Some(class) = UseClass::of(operation) else { return };
         // Before the key is marked as used, so that the collector finds this use too.
         entry.live.uses.count(class);
-        let used = Use { operation, at: self.now(), request_id: caller.request_id };
+        let used = KeyUse { operation, at: self.now(), request_id: caller.request_id };
         if entry.live.last_use.note(&used) {
             self.published().add_unsaved_use(entry.record.key_id);
         }
@@ -134,7 +134,7 @@ impl Service {
                 published.remove_unsaved_use(key_id);
                 // A deleted key has no last use.
                 let entry = published.key(key_id)?;
-                let Use { operation, at, request_id } = entry.live.last_use.take()?;
+                let KeyUse { operation, at, request_id } = entry.live.last_use.take()?;
                 if entry.live.last_use.distance_from_stored(at) < stale {
                     fresh_left = fresh_left.checked_sub(1)?;
                 }
@@ -158,8 +158,8 @@ impl Service {
 mod tests {
     use super::*;
 
-    fn used(operation: KmsOperation, at: u64, id: u8) -> Use {
-        Use { operation, at: Timestamp::from_millis(at), request_id: RequestId::from_random([id; 16]) }
+    fn used(operation: KmsOperation, at: u64, id: u8) -> KeyUse {
+        KeyUse { operation, at: Timestamp::from_millis(at), request_id: RequestId::from_random([id; 16]) }
     }
 
     #[test]
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_saved_use_does_not_replace_a_later_one() {
         let saved = |at| {
-            let Use { operation, at, request_id } = used(KmsOperation::Decrypt, at, 9);
+            let KeyUse { operation, at, request_id } = used(KmsOperation::Decrypt, at, 9);
             LastUse { operation, at, request_id: *request_id.as_bytes() }
         };
         let cell = LastUseCell::default();

@@ -64,7 +64,7 @@ pub use assume_role::{AssumeRoleError, AssumeRoleRequest, AssumeRoleResponse};
 pub use audit::AuditSink;
 pub use authorise::Authenticated;
 pub use authorise::key_access::{ChangedGrants, KeyAccess, ProposedGrant, ProposedKey};
-pub use background::{FormerKeys, Progress, SetAsideError};
+pub use background::{FormerKeys, Progress, QuarantineError};
 pub use call_record::{CallLog, CallRecord};
 pub use caller::{AuditDetails, CallElsewhere, Caller, Collected, Identity, IdentityKind, Origin, TlsConnection};
 pub use disable::{CommittedOrder, DisableConfirmation, DisableError};
@@ -96,7 +96,7 @@ pub use lease::Lease;
 pub use names::{ShownTrust, UnknownPrincipals};
 pub use operator::{FoundKey, HolderReports};
 pub use overload::{
-    CallerName, FairQueue, Lane, QueueLimits, RateClass, Refusals, RequestRates, ThrottleCause, ThrottledCaller, Turn,
+    CallerName, FairQueue, Lane, QueueLimits, RateClass, Refusals, RequestRates, Slot, ThrottleCause, ThrottledCaller,
     Unrecorded,
 };
 pub use ports::{

@@ -1,4 +1,4 @@
-//! Keeps one caller from stalling the others: callers take turns, accounts have rate quotas, and the refusals of a flood
+//! Keeps one caller from stalling the others: callers are queued fairly, accounts have rate quotas, and the refusals of a flood
 //! are counted instead of recorded one by one.
 
 mod bucket;
@@ -6,7 +6,7 @@ mod fair_queue;
 mod rates;
 mod refusals;
 
-pub use fair_queue::{FairQueue, QueueLimits, Turn};
+pub use fair_queue::{FairQueue, QueueLimits, Slot};
 pub use rates::{RateClass, RequestRates};
 pub(crate) use refusals::{Refusal, Verdict};
 pub use refusals::{Refusals, ThrottleCause, ThrottledCaller, Unrecorded};
@@ -17,11 +17,11 @@ use rates::RateLimiter;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Turns for requests that wait for disks or other Regions. More would only lengthen the queues of the regional writer
+/// Slots for requests that wait for disks or other Regions. More would only lengthen the queues of the regional writer
 /// and the control log, in which operators' changes wait too.
 const SLOW_LIMITS: QueueLimits = QueueLimits { shared: 64, reserved: 64, waiting: 1_024 };
 
-/// A caller as the queues see it. All sessions of a role are one caller, so that more sessions give no more turns.
+/// A caller as the queues see it. All sessions of a role are one caller, so that more sessions give no more slots.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallerName {
     /// The caller's own account, also if it uses a key of another one.
@@ -31,7 +31,7 @@ pub struct CallerName {
 }
 
 impl CallerName {
-    /// Returns the name under which a principal takes its turns.
+    /// Returns the name under which a principal takes its slots.
     #[must_use]
     pub fn of(identity: &Identity) -> Self {
         let principal = match &identity.kind {
@@ -42,7 +42,7 @@ impl CallerName {
     }
 }
 
-/// The two kinds of request. Each has its own turns, so that changes that wait for a majority cannot delay cryptography.
+/// The two kinds of request. Each has its own slots, so that changes that wait for a majority cannot delay cryptography.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
     /// Needs only processors and the audit log: cryptography and other reads.
@@ -51,7 +51,7 @@ pub enum Lane {
     Slow,
 }
 
-/// The turns and the rate quotas of one Region.
+/// The slots and the rate quotas of one Region.
 #[derive(Debug)]
 pub(crate) struct Admission {
     immediate: Arc<FairQueue>,
@@ -71,29 +71,29 @@ impl Admission {
 }
 
 impl Service {
-    /// Waits until the caller has its turn. The request keeps the turn until its audit record is dropped.
+    /// Waits until the caller has a slot. The request keeps the slot until its audit record is dropped.
     ///
     /// # Errors
-    /// [`KmsError::Throttled`] if the queue is full and this caller has most of it, or if the turn came too late.
-    pub async fn take_turn(&self, caller: &Caller, lane: Lane) -> Result<(), KmsError> {
+    /// [`KmsError::Throttled`] if the queue is full and this caller has most of it, or if the slot came too late.
+    pub async fn take_slot(&self, caller: &Caller, lane: Lane) -> Result<(), KmsError> {
         let queue = match lane {
             Lane::Immediate => &self.admission().immediate,
             Lane::Slow => &self.admission().slow,
         };
-        let turn = match queue.free_turn() {
-            Some(turn) => turn,
+        let slot = match queue.free_slot() {
+            Some(slot) => slot,
             // The box keeps the state of the wait out of requests that do not wait.
-            None => Box::pin(self.wait_for_turn(caller, queue)).await?,
+            None => Box::pin(self.wait_for_slot(caller, queue)).await?,
         };
-        caller.details.hold(turn);
+        caller.details.hold(slot);
         Ok(())
     }
 
-    async fn wait_for_turn(&self, caller: &Caller, queue: &Arc<FairQueue>) -> Result<Turn, KmsError> {
+    async fn wait_for_slot(&self, caller: &Caller, queue: &Arc<FairQueue>) -> Result<Slot, KmsError> {
         let arrived = Instant::now();
-        match queue.turn(CallerName::of(&caller.identity)).await {
+        match queue.slot(CallerName::of(&caller.identity)).await {
             // A request that begins later would be cut off in the middle of its work.
-            Some(turn) if arrived.elapsed() <= self.config().turn_deadline => Ok(turn),
+            Some(slot) if arrived.elapsed() <= self.config().slot_deadline => Ok(slot),
             Some(_) | None => Err(caller.throttle(ThrottleCause::Overload)),
         }
     }

@@ -277,7 +277,7 @@ pub enum WorkKind {
 
 /// The worker threads.
 pub trait Workers: Send + Sync + std::fmt::Debug {
-    /// Executes the work on a thread for its kind and returns after its end. Callers take turns. Work that has not begun
+    /// Executes the work on a thread for its kind and returns after its end. Callers are queued fairly. Work that has not begun
     /// when the future is dropped is never executed.
     fn run(&self, caller: CallerName, kind: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>>;
 }

@@ -4,7 +4,7 @@
 //! writers, listings and schedulers take. Only rows that are on stable storage change them.
 
 use crate::compiled_policies::CompiledPolicies;
-use crate::entry::{Home, Live};
+use crate::entry::{Live, Local};
 use crate::key_places::KeyPlaces;
 use crate::names::FileNames;
 use crate::{Identity, KeyEntry, KmsError};
@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// The published state of one Region.
 #[derive(Debug)]
 pub struct PublishedState {
-    home: Arc<Home>,
+    local: Arc<Local>,
     entries: papaya::HashMap<KeyId, Arc<KeyEntry>>,
     aliases: papaya::HashMap<(AccountId, AliasName), KeyId>,
     /// Keys with an unsaved use.
@@ -71,7 +71,7 @@ impl PublishedState {
     #[must_use]
     pub fn new(partition: Partition, region: RegionName) -> Self {
         Self {
-            home: Arc::new(Home::new(partition, region)),
+            local: Arc::new(Local::new(partition, region)),
             entries: papaya::HashMap::new(),
             aliases: papaya::HashMap::new(),
             unsaved_uses: papaya::HashMap::new(),
@@ -94,7 +94,7 @@ impl PublishedState {
     /// Returns the Region.
     #[must_use]
     pub fn region(&self) -> &RegionName {
-        &self.home.region
+        &self.local.region
     }
 
     pub(crate) const fn key_places(&self) -> &KeyPlaces {
@@ -280,8 +280,8 @@ impl PublishedState {
                 | RegionalChange::PutRemoval(..)
                 | RegionalChange::DeleteRemoval(_)
                 | RegionalChange::PutUnstampedUntil(_)
-                | RegionalChange::PutHeldDate(_)
-                | RegionalChange::DeleteHeldDate(_)
+                | RegionalChange::PutSuspension(_)
+                | RegionalChange::DeleteSuspension(_)
                 | RegionalChange::PutUnreported(_)
                 | RegionalChange::DeleteUnreported(_) => {}
                 RegionalChange::PutGrant(grant) => self.with_live(&grant.key_id, |live| live.grants.insert(grant)),
@@ -440,7 +440,7 @@ impl PublishedState {
         };
         let aliases = states.regional.aliases_of(&key_id).cloned().collect();
         let orders = Orders::of(&states.regional, &record, set.as_deref());
-        let entry = KeyEntry::new(Arc::clone(&self.home), record, set, policy, aliases, live).at(states.time);
+        let entry = KeyEntry::new(Arc::clone(&self.local), record, set, policy, aliases, live).at(states.time);
         self.entries.pin().insert(key_id, Arc::new(entry.under(orders)));
     }
 }

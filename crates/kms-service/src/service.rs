@@ -1,7 +1,7 @@
 //! One Region's KMS.
 
 use crate::acknowledgements::Acknowledgements;
-use crate::iam::Turns;
+use crate::iam::IamLock;
 use crate::key_uses::UseBoard;
 use crate::overload::Admission;
 use crate::rounds::Rounds;
@@ -30,10 +30,10 @@ pub struct ServiceConfig {
     pub day_length: DayLength,
     /// Resource quotas.
     pub quotas: Quotas,
-    /// Most requests for cryptography and other reads that are in work or wait for their turn. Default 1,024.
+    /// Most requests for cryptography and other reads that are in work or wait for a slot. Default 1,024.
     pub requests_max: usize,
-    /// A request that has waited longer for its turn is throttled. Default 5 s.
-    pub turn_deadline: Duration,
+    /// A request that has waited longer for a slot is throttled. Default 5 s.
+    pub slot_deadline: Duration,
     /// Since when this Region has recorded the use of keys.
     pub uses_tracked_since: Timestamp,
     /// Most keys with their own metrics. The others are counted together. Default 100.
@@ -60,7 +60,7 @@ impl ServiceConfig {
             day_length: DayLength::default(),
             quotas: Quotas::default(),
             requests_max: 1_024,
-            turn_deadline: Duration::from_secs(5),
+            slot_deadline: Duration::from_secs(5),
             uses_tracked_since: Timestamp::from_millis(0),
             key_series: 100,
             catch_up_deadline: Duration::from_secs(1),
@@ -133,7 +133,7 @@ pub struct Service {
     unresolved: Unresolved,
     barriers: Barriers,
     ready_reports: ReadyReports,
-    turns: Turns,
+    iam_lock: IamLock,
 }
 
 impl Service {
@@ -153,7 +153,7 @@ impl Service {
             unresolved: Unresolved::default(),
             barriers: Rounds::new(usize::MAX),
             ready_reports: Rounds::new(KEYS_PER_COMMAND_MAX),
-            turns: Turns::default(),
+            iam_lock: IamLock::default(),
         }
     }
 
@@ -246,8 +246,8 @@ impl Service {
         &self.ready_reports
     }
 
-    pub(crate) fn turns(&self) -> &Turns {
-        &self.turns
+    pub(crate) fn iam_lock(&self) -> &IamLock {
+        &self.iam_lock
     }
 
     pub(crate) fn control_log(&self) -> &Arc<dyn ControlLog> {
@@ -301,8 +301,8 @@ impl Service {
             let _result = reply.send(work());
         };
 
-        // The workers' queue bounds these requests from here on. With their turns they would delay quick requests.
-        caller.details.release_turn();
+        // The workers' queue bounds these requests from here on. With their slots they would delay quick requests.
+        caller.details.release_slot();
         match self.ports.workers.run(CallerName::of(&caller.identity), kind, Box::new(work)).await {
             Ok(()) => {}
             Err(NotBegun::QueueFull) => return Err(caller.throttle(ThrottleCause::Workers)),

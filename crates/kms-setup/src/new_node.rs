@@ -89,7 +89,7 @@ fn base_of(cluster_file: &Path) -> &Path {
 /// Fails when its key is not there.
 fn authority(cluster_id: &ClusterId, base: &Path) -> anyhow::Result<Authority> {
     Authority::open(cluster_id, &base.join("ca"))
-        .context("the node needs a certificate; is the authority's key still in offline storage?")
+        .context("the node needs a certificate; is the CA's key still in offline storage?")
 }
 
 /// Opens the authority without the certificates that no Region trusts. A copy from during a replacement still has the retired
@@ -104,7 +104,7 @@ async fn trusted_authority(
     let trusted = kms_client::members::authorities(client, members).await?;
     if authority.keep_only(&trusted)? > 0 {
         note(format!(
-            "meridian: warning: {} has an authority that no Region trusts. The new node does not get it. Unless a replacement \
+            "meridian: warning: {} has a CA that no Region trusts. The new node does not get it. Unless a replacement \
              has just begun, remove it from that file.",
             base.join("ca").join(CA_CERTIFICATE).display()
         ));

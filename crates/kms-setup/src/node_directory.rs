@@ -82,7 +82,7 @@ impl NodeSettings {
             format!("\nOn each machine, as root, in the copied directory:\n{}", systemd::INSTALL)
         } else if self.containers {
             "\nIn each container mount the directory at /etc/meridian, a volume at /var/lib/meridian, and\n\
-             another one for the backup folder (docs/containers.md)"
+             another one for the backup folder (docs/install.md#run-the-container-image)"
                 .to_owned()
         } else {
             "\nOn each machine   meridian node --config node.toml".to_owned()
@@ -110,17 +110,23 @@ pub(crate) struct NodeDirectories<'a> {
 }
 
 impl NodeDirectories<'_> {
-    /// Writes the directory of a founder, whose certificate has these names.
+    /// Writes the directory of a bootstrapping node, whose certificate has these names.
     ///
     /// # Errors
     /// Fails when a file cannot be written.
-    pub(crate) fn write(&self, directory: &Path, node: &Peer, names: &[String], founds: bool) -> anyhow::Result<()> {
+    pub(crate) fn write(
+        &self,
+        directory: &Path,
+        node: &Peer,
+        names: &[String],
+        bootstraps: bool,
+    ) -> anyhow::Result<()> {
         self.write_credentials(directory, node, names)?;
         config::create_root_key(&directory.join(ROOT_KEY))?;
         if self.settings.systemd {
             write_unit(directory)?;
         }
-        Ok(files::replace(&directory.join(NODE_TOML), self.node_toml(node, founds).as_bytes(), 0o600)?)
+        Ok(files::replace(&directory.join(NODE_TOML), self.node_toml(node, bootstraps).as_bytes(), 0o600)?)
     }
 
     /// Writes new certificates, and the principals unless the directory has some. A witness gets none.
@@ -140,7 +146,7 @@ impl NodeDirectories<'_> {
     }
 
     /// Returns the `node.toml` of a node with default settings.
-    pub(crate) fn node_toml(&self, node: &Peer, founds: bool) -> String {
+    pub(crate) fn node_toml(&self, node: &Peer, bootstraps: bool) -> String {
         let &Self { settings, partition, peers, .. } = self;
         // On Linux, `[::]` accepts IPv4 clients too. It is not the default, because a machine may lack IPv6.
         let is_ipv6 = node.address.starts_with('[');
@@ -154,8 +160,8 @@ impl NodeDirectories<'_> {
             partition,
             cluster_id: self.cluster_id.as_str(),
             node_id: node.node_id,
-            bootstrap: founds,
-            founds_at_once: false,
+            bootstrap: bootstraps,
+            bootstraps_at_once: false,
             data_dir: settings.data_dir(),
             api_listen: listener(settings.api_port),
             api_url: self.api_url,

@@ -28,8 +28,8 @@ pub fn write(
         bail!("{} is not empty", out.display());
     }
     let authority = authority.or_else(|| cluster.tls.ca.parent()).unwrap_or(Path::new("."));
-    let authority =
-        Authority::open(&cluster.cluster_id, authority).context("name the authority's directory with --authority")?;
+    let authority = Authority::open(&cluster.cluster_id, authority)
+        .context("is the CA's key still in offline storage? --authority names another directory")?;
     authority.check_dates()?;
     let issued = authority.issue_named_operator(name, rights)?;
     issued.verify_with(&cluster.tls.ca)?;

@@ -19,7 +19,7 @@ const DRBD: &str = include_str!("../../../deploy/standby/meridian.res");
 /// The Region's address in Pacemaker's configuration.
 const EXAMPLE_ADDRESS: &str = "192.0.2.10";
 
-/// The commands, which docs/standby.md explains.
+/// The commands, which examples/standby.md explains.
 pub(crate) const INSTALL: &str = "
 On each machine of a Region, as root, in the copied directory, with the package installed:
 install -m 0600 -o root -g root root.key /etc/meridian
@@ -27,7 +27,7 @@ install -D -m 0644 standby.conf /etc/systemd/system/meridian-node.service.d/stan
 install -d /srv/meridian /srv/meridian-backup
 systemctl daemon-reload
 
-Then on one of them, with the encrypted volumes and Pacemaker's fencing set up (docs/standby.md):
+Then on one of them, with the encrypted volumes and Pacemaker's fencing set up (examples/standby.md):
 drbdadm primary meridian
 mount /dev/drbd/by-res/meridian/0 /srv/meridian
 mount /dev/drbd/by-res/meridian/1 /srv/meridian-backup
@@ -65,7 +65,7 @@ mod tests {
 
     #[test]
     fn the_files_and_the_manual_name_the_same_places() {
-        let manual = include_str!("../../../docs/standby.md");
+        let manual = include_str!("../../../examples/standby.md");
         for command in INSTALL.lines().filter(|line| !line.is_empty() && !line.ends_with(':')) {
             assert!(manual.lines().any(|line| line == command), "{command}");
         }
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn drbd_replicates_through_the_tunnel_of_the_manual_and_is_promoted_before_a_mount() {
-        let manual = include_str!("../../../docs/standby.md");
+        let manual = include_str!("../../../examples/standby.md");
         let addresses: Vec<&str> = DRBD.lines().filter_map(|line| line.trim().strip_prefix("address ")).collect();
         assert_eq!(addresses.len(), 3);
         for (host, _port) in addresses.iter().map(|address| address.split_once(':').unwrap()) {

@@ -46,8 +46,8 @@ pub enum Task {
     Submit(RegionalBody),
     /// Submit a command that destroys something, after a linearisable read that leads to the same task.
     SubmitOnceCertain(RegionalBody),
-    /// Submit this command only after the days of `kms_core::recovery::set_aside`.
-    SetAside(RegionalBody),
+    /// Submit this command only after the days of `kms_core::recovery::quarantine`.
+    Quarantine(RegionalBody),
     /// Propose a command to the control log.
     Propose(ControlBody),
     /// Propose a command after a linearisable read that leads to the same task.
@@ -78,7 +78,7 @@ impl<B: Boxes> Place<'_, B> {
         match place.next_task(key_id)? {
             reconcile::Task::Submit(body) => Some(Task::Submit(body)),
             reconcile::Task::SubmitOnceCertain(body) => Some(Task::SubmitOnceCertain(body)),
-            reconcile::Task::SetAside(body) => Some(Task::SetAside(body)),
+            reconcile::Task::Quarantine(body) => Some(Task::Quarantine(body)),
             reconcile::Task::Propose(body) => Some(Task::Propose(body)),
             reconcile::Task::Install(install) => self.install(&install),
             reconcile::Task::Reseal { to, materials } => {

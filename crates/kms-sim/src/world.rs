@@ -27,12 +27,12 @@ mod members;
 mod plans;
 mod print;
 mod proposers;
+mod quarantine;
 mod recover;
 mod requests;
 mod restore;
 mod review;
 pub mod scenarios;
-mod set_aside;
 mod snapshot;
 mod start;
 mod stored;
@@ -91,7 +91,7 @@ pub struct World {
     replaced: BTreeMap<u64, u64>,
     /// Nodes that will start with a new root key.
     new_root_keys: BTreeSet<u64>,
-    /// Identifies the cluster, which is founded again after a total loss.
+    /// Identifies the cluster, which is bootstrapped again after a total loss.
     cluster: u64,
     /// The backup files and the copies of folders of all Regions, oldest first.
     pub(crate) backups: Vec<Arc<Backup>>,

@@ -21,8 +21,8 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-/// Longest time for connecting, TLS handshake included.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest time for connecting, TLS handshake included, unless the Regions are far apart.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection with unacknowledged data ends after this time, even if TCP would continue to retransmit.
 const TCP_USER_TIMEOUT_MS: u32 = 3_000;
 /// Time between HTTP/2 pings, also on an idle connection, so that a silent Region is noticed.
@@ -93,6 +93,8 @@ pub struct PeerCalls {
     pub revocations: Revocations,
     /// What the calling program says about itself.
     pub user_agent: String,
+    /// Longest time for connecting, which takes two round trips with the TLS handshake.
+    pub connect_timeout: Duration,
 }
 
 /// Creates a channel to the gRPC services of Region `expected`. It connects on first use and again after a failure, and
@@ -134,7 +136,8 @@ fn peer_channel(cargo: Cargo, route: Route, expected: &RegionName, calls: &PeerC
     // The connector looks the address up; this name is only the authority in the requests.
     let endpoint = Endpoint::from_shared(format!("http://{}", pki::server_name(expected)))
         .and_then(|endpoint| endpoint.user_agent(calls.user_agent.as_str()))
-        .map_err(ChannelError::Address)?;
+        .map_err(ChannelError::Address)?
+        .connect_timeout(calls.connect_timeout);
     channel_for(cargo, endpoint, route, expected, &calls.cluster_id, &calls.tls, calls.revocations.clone())
 }
 
@@ -153,7 +156,7 @@ pub fn patient_channel(
     let address = address.to_owned();
     channel_for(
         Cargo::Command,
-        endpoint,
+        endpoint.connect_timeout(PATIENT_TIMEOUT),
         Route::Direct(Arc::new(move || address.clone())),
         expected,
         cluster_id,
@@ -171,17 +174,13 @@ fn channel_for(
     config: &Arc<ClientTls>,
     revocations: Revocations,
 ) -> Result<Channel, ChannelError> {
-    let (connecting, interval, timeout) = match cargo {
-        Cargo::Messages => (CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT),
-        Cargo::Snapshots => (CONNECT_TIMEOUT, BULK_KEEP_ALIVE_INTERVAL, BULK_KEEP_ALIVE_TIMEOUT),
-        Cargo::Command => (PATIENT_TIMEOUT, KEEP_ALIVE_INTERVAL, PATIENT_TIMEOUT),
+    let (interval, timeout) = match cargo {
+        Cargo::Messages => (KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT),
+        Cargo::Snapshots => (BULK_KEEP_ALIVE_INTERVAL, BULK_KEEP_ALIVE_TIMEOUT),
+        Cargo::Command => (KEEP_ALIVE_INTERVAL, PATIENT_TIMEOUT),
     };
     let server_name = ServerName::try_from(pki::server_name(expected)).map_err(ChannelError::ServerName)?;
-    let endpoint = endpoint
-        .connect_timeout(connecting)
-        .http2_keep_alive_interval(interval)
-        .keep_alive_timeout(timeout)
-        .keep_alive_while_idle(true);
+    let endpoint = endpoint.http2_keep_alive_interval(interval).keep_alive_timeout(timeout).keep_alive_while_idle(true);
     let connector = Connector {
         cargo,
         route,

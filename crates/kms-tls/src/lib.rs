@@ -22,8 +22,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use channel::{
-    AddressLookup, ChannelError, ClientTls, PeerCalls, Stream, Tunnel, channel, connect_for_relay, patient_channel,
-    relayed_channel, snapshot_channel, tune,
+    AddressLookup, CONNECT_TIMEOUT, ChannelError, ClientTls, PeerCalls, Stream, Tunnel, channel, connect_for_relay,
+    patient_channel, relayed_channel, snapshot_channel, tune,
 };
 pub use credentials::{Credentials, TlsFiles};
 pub use dial::first_to_answer;
@@ -83,7 +83,7 @@ pub enum TlsError {
         expected: String,
     },
     /// A certificate that the cluster's authority has not issued.
-    #[error("the certificate in {path} was not issued by the authority in {authority}")]
+    #[error("the certificate in {path} was not issued by the CA in {authority}")]
     Issuer {
         /// File of the certificate.
         path: PathBuf,
@@ -99,7 +99,7 @@ pub enum TlsError {
         fault: ChainFault,
     },
     /// The authority's certificate cannot verify clients.
-    #[error("the authority's certificate cannot be used")]
+    #[error("the CA's certificate cannot be used")]
     Verifier(#[source] rustls::server::VerifierBuilderError),
 }
 

@@ -37,7 +37,7 @@ pub enum PkiError {
     #[error(transparent)]
     Read(#[from] PemError),
     /// The authority's files do not fit together, or not for issuing.
-    #[error("the authority in {path} cannot issue certificates: {reason}")]
+    #[error("the CA in {path} cannot issue certificates: {reason}")]
     Unfit {
         /// The file concerned.
         path: PathBuf,
@@ -122,7 +122,7 @@ impl Authority {
     /// # Errors
     /// [`PkiError`]; existing files are never overwritten.
     pub fn create(cluster_id: &ClusterId, directory: &Path) -> Result<Self, PkiError> {
-        let made = |source| make_error("the cluster's authority", source);
+        let made = |source| make_error("the cluster's CA", source);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(made)?;
         let certificate_pem = authority_params(cluster_id).self_signed(&key).map_err(made)?.pem();
         let key_pem = Zeroizing::new(key.serialize_pem());
@@ -156,8 +156,7 @@ impl Authority {
         self.certificates = Certificates { der, pem };
 
         if dropped > 0 && self.issue_operator().is_err() {
-            let reason =
-                "no Region trusts the authority of the key beside it; the copy may be from before a replacement";
+            let reason = "no Region trusts the CA of the key beside it; the copy may be from before a replacement";
             return Err(PkiError::Unfit { path: self.path.clone(), reason });
         }
         Ok(dropped)

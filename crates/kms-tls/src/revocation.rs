@@ -123,7 +123,7 @@ impl<S: Unpin> Revocable<S> {
         }
         if self.verified != in_force.changed_at && in_force.changed_at.is_some_and(|at| at.elapsed() >= self.grace) {
             if chain::issuer(&self.chain, &in_force.authorities).is_none() {
-                return Err(refusal("is from an authority that is no longer trusted"));
+                return Err(refusal("is from a CA that is no longer trusted"));
             }
             self.verified = in_force.changed_at;
         }

@@ -1,4 +1,5 @@
-//! Reading of the audit log. An input is the file of a piece, plain or compressed, or a summary, a checkpoint or an archive note.
+//! Reading of the audit log. An input is the file of a segment, plain or compressed, or a summary, a checkpoint or an
+//! archive note.
 
 use crate::audit_log::{self, DAY_FILE, DAY_START};
 use crate::vectors;
@@ -19,9 +20,9 @@ const SUMMARY_FILE: &str = "audit-eu-west-1-2026-11-22.summary";
 /// Checks that all readers end and agree on the records of a file, and that a signed line has only one form.
 pub fn check(input: &[u8]) -> bool {
     if let Ok(line) = str::from_utf8(input) {
-        if let (ReadLine::Use(call), _) = ReadLine::parse(line) {
+        if let (ReadLine::KeyUse(call), _) = ReadLine::parse(line) {
             assert!(call.keys().is_none_or(|keys| keys.len() <= 2));
-            assert_eq!(ReadLine::parse(&call.to_line()).0, ReadLine::Use(call));
+            assert_eq!(ReadLine::parse(&call.to_line()).0, ReadLine::KeyUse(call));
         }
         let checkpoint = SignedCheckpoint::parse_line(line).ok().map(|checkpoint| checkpoint.to_line());
         if let Some(written) = checkpoint.or_else(|| Some(SignedArchiveNote::parse_line(line)?.to_line())) {
@@ -102,11 +103,11 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let start: String = log.split_inclusive('\n').take(4).collect();
     let texts = log.split_inclusive('\n').chain([start.as_str(), checkpoint.trim_end()]);
 
-    let pieces = closed_day();
+    let segments = closed_day();
     let closed = [
         Some(include_bytes!("../../vectors/audit/day-v1.jsonl.gz").to_vec()),
-        pieces.read(&format!("{DAY_FILE}.zst")),
-        pieces.read(SUMMARY_FILE),
+        segments.read(&format!("{DAY_FILE}.zst")),
+        segments.read(SUMMARY_FILE),
     ];
     texts.map(Into::into).chain(closed.map(Option::unwrap)).collect()
 }

@@ -37,7 +37,7 @@ async fn only_administrators_of_the_account_have_access() {
     let opened = options.write(true).create_new(true).mode(0o600).open(&file).unwrap();
     std::io::Write::write_all(&mut { opened }, PRINCIPALS.as_bytes()).unwrap();
     let cluster = Cluster::start_with(ClusterOptions::with(&["--principals", file.to_str().unwrap()]));
-    let endpoint = format!("http://{}", cluster.front_door());
+    let endpoint = format!("http://{}", cluster.shared_endpoint());
     let administrator = cluster.kms(US);
     let key_id = keys::create(&administrator).await;
     let ciphertext = keys::encrypt(&administrator, &key_id, b"x").await;

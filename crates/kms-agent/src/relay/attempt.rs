@@ -17,7 +17,7 @@ use kms_types::KeyArn;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Longest wait for another Region than home; longer than a node's own deadline.
+/// Longest wait for a Region other than the local one; longer than a node's own deadline.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How an attempt has ended.
@@ -80,13 +80,13 @@ impl Outcome {
 
 impl Relay {
     pub(super) async fn attempt(&self, work: &Work, region: usize) -> Outcome {
-        if region != work.home {
+        if region != work.local {
             return self.in_other_region(work, region).boxed().await;
         }
 
         let sent = Instant::now();
-        let outcome = self.exchange(work, region, work.for_home(&self.regions[region].connections.endpoint)).await;
-        self.learn_from_home(work, &outcome, sent);
+        let outcome = self.exchange(work, region, work.for_local(&self.regions[region].connections.endpoint)).await;
+        self.learn_from_local(work, &outcome, sent);
         outcome
     }
 
@@ -116,10 +116,10 @@ impl Relay {
         } else {
             "This attempt had no effect, but an earlier one may have taken effect"
         };
-        let opened = self.wait(work, work.home, self.regions[work.home].connections.open()).await;
+        let opened = self.wait(work, work.local, self.regions[work.local].connections.open()).await;
         let mut connection = opened.map_err(|reason| NoAnswer::Unreachable(format!("{reason}. {effect}")))?;
 
-        let answer = self.wait(work, work.home, connection.exchange(request)).await;
+        let answer = self.wait(work, work.local, connection.exchange(request)).await;
         answer.map_err(|reason| NoAnswer::Lost(format!("{reason}. The request may have taken effect")))
     }
 
@@ -141,7 +141,7 @@ impl Relay {
     async fn watch(&self, work: &Work, index: usize) -> String {
         let region = &self.regions[index];
         let started = Instant::now();
-        let deadline = if index == work.home { work.deadline } else { work.deadline.min(started + FAILOVER_TIMEOUT) };
+        let deadline = if index == work.local { work.deadline } else { work.deadline.min(started + FAILOVER_TIMEOUT) };
         let mut next_probe = started + self.patience / 3;
         let mut counts_if_late = !work.is_check && !work.call.is_slow();
         let mut place = None;
@@ -179,7 +179,7 @@ impl Relay {
             }
             return;
         }
-        // The error of a call that stays at home may concern only its key or its caller.
+        // The error of a call that stays in the local Region may concern only its key or its caller.
         if self.obstacle(work).is_some() {
             return;
         }
@@ -190,8 +190,8 @@ impl Relay {
         }
     }
 
-    /// Records home's decision, and the keys of its aliases.
-    fn learn_from_home(&self, work: &Work, outcome: &Outcome, sent: Instant) {
+    /// Records the local Region's decision, and the keys of its aliases.
+    fn learn_from_local(&self, work: &Work, outcome: &Outcome, sent: Instant) {
         let Some(answer) = &outcome.answer else { return };
         let mut knowledge = self.knowledge.lock();
 
@@ -199,11 +199,11 @@ impl Relay {
         if let Some((name, key)) = &work.call.new_alias
             && answer.status().is_success()
         {
-            let alias = Alias { home: work.home_name.clone(), name: name.clone(), account: None };
+            let alias = Alias { local: work.local_name.clone(), name: name.clone(), account: None };
             has_alias_moved = knowledge.aliases.record(&alias, None, *key);
         }
         for (position, named) in work.call.keys.iter().enumerate() {
-            if let Some(alias) = named.alias(&work.home_name)
+            if let Some(alias) = named.alias(&work.local_name)
                 && let Some(Some(used)) = outcome.used_keys(work).get(position)
             {
                 has_alias_moved |= knowledge.aliases.record(&alias, Some(used.account), used.key_id);
@@ -219,7 +219,7 @@ impl Relay {
         // The program may have signed its own request for the global endpoint.
         let is_other_request = work.is_check && work.call.role.is_some();
         let stays_anyway =
-            !work.call.is_portable() || work.call.bound_by_key(&work.home_name, &knowledge.aliases).is_some();
+            !work.call.is_portable() || work.call.bound_by_key(&work.local_name, &knowledge.aliases).is_some();
         if !may_be_forged && !is_other_request && !stays_anyway {
             let scopes = knowledge.scopes(work.into());
             knowledge.refusals.learn(&scopes, &reading, sent, Instant::now());

@@ -4,14 +4,14 @@ use super::Relay;
 use crate::answer::Meaning;
 use crate::call::Kind;
 use crate::health::Condition;
+use crate::key_uses::{Check, Finding, Sample, Seen};
 use crate::region::Region;
 use crate::rehearsal::Rehearsal;
 use crate::rules::Reply;
-use crate::status::{Prospect, Status, UseStatus};
-use crate::uses::{Check, Finding, Sample, Seen};
+use crate::status::{KeyUseStatus, Prospect, Status};
 use crate::work::Work;
 use futures::FutureExt as _;
-use kms_failover::{Cause, Use, caller_name};
+use kms_failover::{Cause, KeyUse, caller_name};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,17 +25,17 @@ const REVIEW_PAUSE: Duration = Duration::from_secs(10);
 const STATUS_WAIT: Duration = Duration::from_secs(10);
 
 impl Relay {
-    /// Records a call of the program. `at_home` is home's reply, if it has given one.
-    pub(super) fn record_use(&self, work: &Work, at_home: Option<Reply>) {
+    /// Records a call of the program. `local_answer` is the local Region's reply, if it has given one.
+    pub(super) fn record_use(&self, work: &Work, local_answer: Option<Reply>) {
         // A web identity has no dry run, and needs no secret to fail over.
         if !work.call.is_portable() || work.call.kind == Kind::WebIdentity {
             return;
         }
-        let is_served = at_home == Some(Reply::Served);
-        let is_use = match at_home {
+        let is_served = local_answer == Some(Reply::Served);
+        let is_use = match local_answer {
             Some(Reply::Served) => true,
             Some(Reply::Refused | Reply::Invalid) => false,
-            _ => !matches!(self.obstacle(work), Some(Cause::NotRepeatable(_) | Cause::RefusedAtHome { .. })),
+            _ => !matches!(self.obstacle(work), Some(Cause::NotRepeatable(_) | Cause::RefusedLocally { .. })),
         };
 
         let mut uses = self.uses.lock();
@@ -45,12 +45,12 @@ impl Relay {
         let had_room = uses.last_overflow.is_none();
         let is_new = is_use && uses.record(work, is_served, Instant::now());
         if had_room && uses.last_overflow.is_some() {
-            tracing::warn!("the program has more uses than the agent can check; some may not fail over");
+            tracing::warn!("the program has more uses of keys than the agent can check; some may not fail over");
         }
 
         drop(uses);
         if is_new {
-            self.review_one(work.home, &work.usage);
+            self.review_one(work.local, &work.usage);
             self.regions.iter().for_each(|region| region.check_wanted.notify_one());
         }
     }
@@ -67,10 +67,10 @@ impl Relay {
 
             let finding = self.check(&request, region).boxed().await;
             self.uses.lock().checked(&request, region, finding, began..Instant::now());
-            self.review_one(request.home, &request.usage);
-            if region != request.home {
-                // Home's check may be due now, and a short program ends soon.
-                self.regions[request.home].check_wanted.notify_one();
+            self.review_one(request.local, &request.usage);
+            if region != request.local {
+                // The local Region's check may be due now, and a short program ends soon.
+                self.regions[request.local].check_wanted.notify_one();
             }
             sleep(PAUSE).await;
         }
@@ -81,7 +81,7 @@ impl Relay {
         let known = self.keychain.credentials().find(&request.access_key, crate::now())?;
         let work = request.begin(known.secret)?;
         if let Some(cause) = self.reason_to_skip(&work, region) {
-            if region == work.home {
+            if region == work.local {
                 self.principal(&work, region).await;
             }
             return Some(Finding::Passes(cause));
@@ -91,7 +91,7 @@ impl Relay {
         if Self::may_lack_key(&work, region, &outcome) {
             outcome = self.examine_denial(&work, region, outcome).await;
         }
-        if outcome.reply == Reply::Served && region == work.home {
+        if outcome.reply == Reply::Served && region == work.local {
             self.principal(&work, region).await;
         }
 
@@ -109,9 +109,9 @@ impl Relay {
 
     /// Returns why a Region gets no dry run. Other Regions still get that of a key without replicas, to find a new one.
     fn reason_to_skip(&self, work: &Work, region: usize) -> Option<Cause> {
-        let bound = work.call.bound_by_key(&work.home_name, &self.knowledge.lock().aliases);
-        let has_fallback = (0..self.regions.len()).any(|other| other != work.home && self.lack(work, other).is_none());
-        bound.or_else(|| (region == work.home && !has_fallback).then_some(Cause::NoOtherRegion))
+        let bound = work.call.bound_by_key(&work.local_name, &self.knowledge.lock().aliases);
+        let has_fallback = (0..self.regions.len()).any(|other| other != work.local && self.lack(work, other).is_none());
+        bound.or_else(|| (region == work.local && !has_fallback).then_some(Cause::NoOtherRegion))
     }
 
     /// Logs what changes without a check, such as the health of a Region. Begins the rounds of idle uses, and forgets old ones.
@@ -147,22 +147,22 @@ impl Relay {
         uses.forget(Instant::now(), |access_key| self.keychain.credentials().find(access_key, crate::now()).is_some());
 
         let mut all: Vec<_> =
-            uses.seen.iter_mut().map(|((home, usage), seen)| self.review(*home, usage, seen)).collect();
+            uses.seen.iter_mut().map(|((local, usage), seen)| self.review(*local, usage, seen)).collect();
         all.sort_by_key(|usage| !usage.regions.is_empty());
         Status { uses: all, is_truncated: uses.last_overflow.is_some() }
     }
 
-    fn review_one(&self, home: usize, usage: &Use) {
-        if let Some(seen) = self.uses.lock().seen.get_mut(&(home, usage.clone())) {
-            self.review(home, usage, seen);
+    fn review_one(&self, local: usize, usage: &KeyUse) {
+        if let Some(seen) = self.uses.lock().seen.get_mut(&(local, usage.clone())) {
+            self.review(local, usage, seen);
         }
     }
 
     /// Judges a use, and logs it if the result has changed.
-    fn review(&self, home: usize, usage: &Use, seen: &mut Seen) -> UseStatus {
+    fn review(&self, local: usize, usage: &KeyUse, seen: &mut Seen) -> KeyUseStatus {
         let prospects = seen.samples.iter_mut().map(|sample| {
             let prospect = self.prospect(sample);
-            sample.is_replaceable = matches!(prospect, Prospect::FailsOver(_)) || prospect.is_refused_at_home();
+            sample.is_replaceable = matches!(prospect, Prospect::FailsOver(_)) || prospect.is_refused_locally();
             sample.stops = matches!(prospect, Prospect::Stops(_)) && !sample.is_replaceable;
             prospect
         });
@@ -174,11 +174,11 @@ impl Relay {
 
         let principal =
             seen.samples.last().and_then(|sample| self.keychain.credentials().principal(&sample.request.access_key));
-        let status = UseStatus {
+        let status = KeyUseStatus {
             caller: principal.map_or_else(|| usage.caller.clone(), |arn| caller_name(&arn)),
             key: usage.keys.join(" to "),
             operation: usage.operation.to_owned(),
-            home: self.regions[home].name().to_string(),
+            local: self.regions[local].name().to_string(),
             calls: seen.calls,
             is_sampled: seen.is_sampled,
             regions: regions.into_iter().map(|region| self.regions[region].name().to_string()).collect(),
@@ -188,10 +188,12 @@ impl Relay {
 
         if cause != seen.logged {
             seen.logged = cause;
-            let UseStatus { caller, key, operation, cause, repair, .. } = &status;
+            let KeyUseStatus { caller, key, operation, cause, repair, .. } = &status;
             match cause {
-                Some(cause) => tracing::warn!(caller, key, operation, cause, repair, "a use cannot fail over"),
-                None => tracing::info!(caller, key, operation, "a use can fail over again"),
+                Some(cause) => {
+                    tracing::warn!(caller, key, operation, cause, repair, "a caller's use of a key cannot fail over")
+                }
+                None => tracing::info!(caller, key, operation, "a caller's use of a key can fail over again"),
             }
         }
         status
@@ -217,8 +219,8 @@ impl Relay {
                 None => sample.checks[index].finding.clone(),
             }
         };
-        let mut others = self.order(request.home);
-        others.retain(|region| *region != request.home);
+        let mut others = self.order(request.local);
+        others.retain(|region| *region != request.local);
         others.sort_by_key(|region| lack(*region).is_some());
 
         // A Region without the key denies a caller who has only a grant. The other answers show whether it has the key.

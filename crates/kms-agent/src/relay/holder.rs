@@ -12,7 +12,7 @@ use kms_types::AccountId;
 use tokio::time::Instant;
 
 impl Relay {
-    /// Finds out whether another Region than home may get a call of the program.
+    /// Finds out whether a Region other than the local one may get a call of the program.
     ///
     /// # Errors
     /// The outcome of the call in that Region, if it must not be sent.
@@ -32,12 +32,12 @@ impl Relay {
         self.confirm_by_dry_run(work, region, named).await
     }
 
-    /// Returns whether earlier answers show that a Region holds the key that home would use.
+    /// Returns whether earlier answers show that a Region holds the key that the local Region would use.
     async fn is_known_holder(&self, work: &Work, region: usize, named: &Named) -> bool {
-        let mut key_id = named.key_id(&work.home_name, &self.knowledge.lock().aliases);
+        let mut key_id = named.key_id(&work.local_name, &self.knowledge.lock().aliases);
 
         // The agent may have seen the alias only in another account.
-        if let Some(mut alias) = named.alias(&work.home_name) {
+        if let Some(mut alias) = named.alias(&work.local_name) {
             if alias.account.is_none() && !self.knowledge.lock().aliases.keys(&alias).is_empty() {
                 let principal = self.principal(work, region).await;
                 alias.account = principal.and_then(|arn| AccountId::parse(arn.split(':').nth(4)?).ok());
@@ -50,7 +50,7 @@ impl Relay {
         key.is_some_and(|key| key.regions.contains(self.regions[region].name()))
     }
 
-    /// Sends the call with zeros in place of its plaintext, and checks that the Region finds home's key for it.
+    /// Sends the call with zeros in place of its plaintext, and checks that the Region finds the local Region's key for it.
     async fn confirm_by_dry_run(&self, work: &Work, region: usize, named: &Named) -> Result<(), Box<Outcome>> {
         let secret = work.secret.clone().ok().flatten();
         let Some(dry_run) = secret.and_then(|secret| Rehearsal::of(work).begin(secret)) else {

@@ -20,7 +20,7 @@ const PATIENCE_FACTOR: u32 = 3;
 impl Relay {
     /// Returns whether an outcome needs [`Self::examine_denial`].
     pub(super) fn may_lack_key(work: &Work, region: usize, outcome: &Outcome) -> bool {
-        region != work.home && outcome.meaning == Meaning::Denied && !work.call.keys.is_empty()
+        region != work.local && outcome.meaning == Meaning::Denied && !work.call.keys.is_empty()
     }
 
     /// Returns an outcome that passes the Region over if it lacks the key or the alias, and otherwise the denial.
@@ -44,7 +44,7 @@ impl Relay {
             named.key = Some(KeyRef::Arn(arn));
         }
 
-        if work.call.keys.iter().all(|named| named.alias(&work.home_name).is_none()) {
+        if work.call.keys.iter().all(|named| named.alias(&work.local_name).is_none()) {
             return None;
         }
         let outcome = self.rehearse(work, region, by_arn).await?;
@@ -53,17 +53,17 @@ impl Relay {
 
     /// Returns the keys of a call. For a key or an alias that is new to the agent, it sends a dry run to the remaining Regions.
     async fn keys_of(&self, work: &Work, denying: usize) -> Option<Vec<KeyArn>> {
-        let at_home = |named: &Named| {
+        let local_answer = |named: &Named| {
             let knowledge = self.knowledge.lock();
-            let key_id = named.key_id(&work.home_name, &knowledge.aliases).or(named.of_blob)?;
+            let key_id = named.key_id(&work.local_name, &knowledge.aliases).or(named.of_blob)?;
             Some(knowledge.key(&key_id)?.arn.clone())
         };
-        if let Some(keys) = work.call.keys.iter().map(at_home).collect() {
+        if let Some(keys) = work.call.keys.iter().map(local_answer).collect() {
             return Some(keys);
         }
 
-        for region in self.order(work.home) {
-            if region == work.home || region == denying || self.regions[region].is_avoided() {
+        for region in self.order(work.local) {
+            if region == work.local || region == denying || self.regions[region].is_avoided() {
                 continue;
             }
             let used = self.rehearse(work, region, Rehearsal::of(work)).await?.used_keys(work);

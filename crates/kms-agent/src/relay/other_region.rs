@@ -1,4 +1,4 @@
-//! An attempt in another Region than home: its translation, and the check that it has used home's key.
+//! An attempt in a Region other than the local one: its translation, and the check that it has used the local Region's key.
 
 use super::Relay;
 use super::attempt::Outcome;
@@ -58,7 +58,7 @@ impl Relay {
             && answer.status().is_success()
             && !work.call.keys.is_empty()
         {
-            match answer::translated(answer.body(), &work.home_name) {
+            match answer::translated(answer.body(), &work.local_name) {
                 Ok(body) => *answer.body_mut() = body,
                 Err(reason) => return Outcome::other_key(Cause::NotRepeatable(reason)),
             }
@@ -126,23 +126,24 @@ impl Relay {
             return cause;
         }
         let region = self.regions[region].name().to_string();
-        match work.call.keys.iter().rfind(|named| named.alias(&work.home_name).is_some()) {
-            Some(alias) => Cause::AliasDiffers { alias: alias.name(), home: work.home_name.to_string(), region },
+        match work.call.keys.iter().rfind(|named| named.alias(&work.local_name).is_some()) {
+            Some(alias) => Cause::AliasDiffers { alias: alias.name(), local: work.local_name.to_string(), region },
             None => Cause::NotInRegion { key: work.usage.keys.last().cloned().unwrap_or_default(), region },
         }
     }
 
-    /// Returns whether an alias of a call has named a key that home lacks. That key's state is no refusal of home's key.
+    /// Returns whether an alias of a call has named a key that the local Region lacks. That key's state is no refusal
+    /// of the local Region's key.
     fn has_foreign_alias(&self, work: &Work, outcome: &Outcome) -> bool {
         // With two keys, an error does not say which one is unusable.
         let [named] = work.call.keys.as_slice() else { return false };
         let Some(Some(used)) = outcome.used_keys(work).into_iter().next() else { return false };
 
-        let is_alias = named.alias(&work.home_name).is_some() && !named.is_source;
-        is_alias && self.knowledge.lock().key(&used.key_id).is_some_and(|key| !key.regions.contains(&work.home_name))
+        let is_alias = named.alias(&work.local_name).is_some() && !named.is_source;
+        is_alias && self.knowledge.lock().key(&used.key_id).is_some_and(|key| !key.regions.contains(&work.local_name))
     }
 
-    /// Checks that a Region has used the keys that home would use.
+    /// Checks that a Region has used the keys that the local Region would use.
     async fn check_keys(&self, work: &Work, region: usize, outcome: &Outcome) -> Result<(), Cause> {
         for (named, used) in work.call.keys.iter().zip(outcome.used_keys(work)) {
             let has_decrypted = named.is_source && outcome.reply == Reply::Served;
@@ -166,7 +167,7 @@ impl Relay {
 
     /// Checks the key of an alias in a Region whose error has not named it.
     pub(super) async fn check_unreported_alias(&self, work: &Work, region: usize, named: &Named) -> Result<(), Cause> {
-        if named.alias(&work.home_name).is_none() {
+        if named.alias(&work.local_name).is_none() {
             return Ok(());
         }
         let described = self.describe(work, region, named).await;
@@ -174,17 +175,17 @@ impl Relay {
     }
 
     fn admit(&self, work: &Work, named: &Named, used: Option<&KeyArn>) -> Result<(), Mismatch> {
-        let is_home_away = self.regions[work.home].is_avoided();
+        let is_local_away = self.regions[work.local].is_avoided();
         let mut knowledge = self.knowledge.lock();
-        let is_held_at_home =
-            used.and_then(|used| knowledge.key(&used.key_id)).map(|key| key.regions.contains(&work.home_name));
+        let is_held_locally =
+            used.and_then(|used| knowledge.key(&used.key_id)).map(|key| key.regions.contains(&work.local_name));
 
-        match (named.alias(&work.home_name), used) {
+        match (named.alias(&work.local_name), used) {
             (Some(alias), Some(used)) => {
-                knowledge.aliases.admit(&alias, Sighting { used, is_held_at_home, is_home_away })
+                knowledge.aliases.admit(&alias, Sighting { used, is_held_locally, is_local_away })
             }
             (Some(_), None) => Err(Mismatch::Unverified),
-            (None, _) if is_held_at_home == Some(false) => Err(Mismatch::OtherKey),
+            (None, _) if is_held_locally == Some(false) => Err(Mismatch::OtherKey),
             (None, _) => Ok(()),
         }
     }
@@ -199,17 +200,18 @@ impl Relay {
     }
 
     fn cause_of(&self, mismatch: Mismatch, work: &Work, region: usize, named: &Named) -> Cause {
-        let home = work.home_name.to_string();
+        let local = work.local_name.to_string();
         let region = self.regions[region].name().to_string();
         match mismatch {
-            _ if named.alias(&work.home_name).is_none() => Cause::NotInRegion { key: named.name(), region: home },
-            Mismatch::OtherKey => Cause::AliasDiffers { alias: named.name(), home, region },
+            _ if named.alias(&work.local_name).is_none() => Cause::NotInRegion { key: named.name(), region: local },
+            Mismatch::OtherKey => Cause::AliasDiffers { alias: named.name(), local, region },
             Mismatch::Unverified => Cause::AliasUnverified { alias: named.name(), region },
             Mismatch::NoRoom => Cause::NotRepeatable(format!("the program uses over {ALIASES_MAX} aliases")),
         }
     }
 
-    /// Returns home's key if the alias may be another key in the Region. That key calls every signature and MAC invalid.
+    /// Returns the local Region's key if the alias may be another key in the Region. That key calls every signature and
+    /// MAC invalid.
     fn key_to_verify_with(&self, work: &Work, outcome: &Outcome, is_admitted: bool) -> Option<KeyRef> {
         let is_verification = matches!(work.call.operation, Some(KmsOperation::Verify | KmsOperation::VerifyMac));
         if !is_verification || outcome.meaning != Meaning::WrongData {
@@ -220,7 +222,7 @@ impl Relay {
         }
 
         let named = work.call.keys.first()?;
-        let key_id: KeyId = named.key_id(&work.home_name, &self.knowledge.lock().aliases)?;
+        let key_id: KeyId = named.key_id(&work.local_name, &self.knowledge.lock().aliases)?;
         match named.key.as_ref()? {
             KeyRef::Alias(_) => Some(KeyRef::Id(key_id)),
             KeyRef::AliasArn(arn) => Some(KeyRef::Arn(KeyArn {

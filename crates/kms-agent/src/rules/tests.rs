@@ -19,7 +19,7 @@ struct Call {
 impl Call {
     fn step(&self) -> Step {
         next_step(Situation {
-            home: HOME,
+            local: HOME,
             order: &self.order,
             attempts: &self.attempts,
             may_fail_over: self.may_fail_over,
@@ -35,7 +35,7 @@ impl Call {
         match self.step() {
             Step::Ask(region) => vec![self.with(region, Waiting)],
             Step::Wait => {
-                // Home may refuse a concurrent call of the same kind.
+                // The local Region may refuse a concurrent call of the same kind.
                 let mut next = vec![Self { may_fail_over: false, ..self }];
                 for region in (0..3).filter(|region| is_pending(self.attempts[*region])) {
                     next.extend([Late, Silent, Ended(self.replies[region])].map(|attempt| self.with(region, attempt)));
@@ -99,14 +99,15 @@ fn does_not_fail(call: &Call, step: Step) -> bool {
 }
 
 #[test]
-fn a_call_that_home_would_serve_succeeds() {
-    // Data that is valid at home is valid wherever the same key is. A wrong report of it waits while home answers probes.
+fn a_call_that_the_local_region_would_serve_succeeds() {
+    // Data that is valid in the local Region is valid wherever the same key is. A wrong report of it waits while the
+    // local Region answers probes.
     check(|call| call.replies[HOME] == Served && !call.replies.contains(&Invalid), does_not_fail);
     check(|call| call.replies[HOME] == Served && call.attempts[HOME] != Silent, does_not_fail);
 }
 
 #[test]
-fn only_a_success_replaces_an_error_of_home() {
+fn only_a_success_replaces_an_error_of_the_local_region() {
     check(
         |call| call.attempts[HOME] == Ended(Failed),
         |call, step| step == Step::Fail(HOME) || does_not_fail(call, step),
@@ -114,7 +115,7 @@ fn only_a_success_replaces_an_error_of_home() {
 }
 
 #[test]
-fn a_wrong_ciphertext_keeps_its_error_if_home_gives_no_answer() {
+fn a_wrong_ciphertext_keeps_its_error_if_the_local_region_gives_no_answer() {
     let is_unanswered = |call: &Call| matches!(call.attempts[HOME], Silent | Ended(Lost | Unreachable));
     check(
         |call| call.may_fail_over && is_unanswered(call) && call.attempts[1] == Ended(Invalid),
@@ -145,7 +146,7 @@ fn an_answer_with_another_key_never_reaches_the_program() {
 }
 
 #[test]
-fn a_call_survives_a_dead_home_if_one_region_serves_and_none_refuses() {
+fn a_call_survives_a_dead_local_region_if_one_region_serves_and_none_refuses() {
     let is_refusal = |reply: &Reply| matches!(reply, Refused | Invalid);
     let can_survive = |call: &Call| call.replies.contains(&Served) && !call.replies.iter().any(is_refusal);
     check(|call| call.may_fail_over && call.replies[HOME] == Unreachable && can_survive(call), does_not_fail);

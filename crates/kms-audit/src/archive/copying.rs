@@ -1,10 +1,10 @@
-//! Copies the files of a closed piece to an archive, and compares the copies.
+//! Copies the files of a closed segment to an archive, and compares the copies.
 
 use super::ArchiveError;
 use crate::compression::write_durably;
 use crate::log_files::content::{Codec, Content};
 use crate::log_files::{compressed_file, length, names, unless_missing};
-use crate::{LogFiles, Piece, Volume, VolumeFile};
+use crate::{LogFiles, Segment, Volume, VolumeFile};
 use std::io;
 
 /// Bytes that are copied at once.
@@ -12,7 +12,7 @@ const CHUNK: usize = 256 * 1024;
 /// Bytes after which a copy is synced. One long sync on a slow share would look like a share that hangs.
 const SYNC_BYTES: u64 = 8 * 1024 * 1024;
 
-/// What a folder has under the names of a piece.
+/// What a folder has under the names of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     Absent,
@@ -22,43 +22,43 @@ pub(super) enum Presence {
     Other,
 }
 
-/// Copies a piece with its summary. Stops soon after `continues` returns `false`.
-pub(super) fn copy_piece(
+/// Copies a segment with its summary. Stops soon after `continues` returns `false`.
+pub(super) fn copy_segment(
     files: &LogFiles,
-    piece: Piece,
+    segment: Segment,
     to: &dyn Volume,
     continues: &dyn Fn() -> bool,
 ) -> Result<(), ArchiveError> {
-    if presence(files, piece, to).map_err(ArchiveError::failed("compare a closed piece with its copy"))?
+    if presence(files, segment, to).map_err(ArchiveError::failed("compare a closed segment with its copy"))?
         == Presence::Other
     {
-        return Err(ArchiveError::Occupied(files.name(piece)));
+        return Err(ArchiveError::Occupied(files.name(segment)));
     }
 
     // The summary comes last, so that the archive never has one without its records.
-    for name in names::all_files(files.log().region(), piece).iter().rev() {
-        let from = unless_missing(files.volume().open(name)).map_err(ArchiveError::failed("read a closed piece"))?;
+    for name in names::all_files(files.log().region(), segment).iter().rev() {
+        let from = unless_missing(files.volume().open(name)).map_err(ArchiveError::failed("read a closed segment"))?;
         let Some(from) = from else { continue };
 
         let written = write_durably(to, name, |_, copy| copy_file(&*from, copy, continues));
         if written.is_err() && !continues() {
             return Err(ArchiveError::Stopped);
         }
-        written.map_err(ArchiveError::failed("copy a closed piece into the folder"))?;
+        written.map_err(ArchiveError::failed("copy a closed segment into the folder"))?;
     }
     Ok(())
 }
 
-/// Compares a piece with the files that have its names in a folder.
-pub(super) fn presence(files: &LogFiles, piece: Piece, to: &dyn Volume) -> io::Result<Presence> {
+/// Compares a segment with the files that have its names in a folder.
+pub(super) fn presence(files: &LogFiles, segment: Segment, to: &dyn Volume) -> io::Result<Presence> {
     let mut presence = Presence::Absent;
     for codec in [None].into_iter().chain(Codec::ALL.map(Some)) {
         let name = match codec {
-            Some(codec) => compressed_file(files.log().region(), piece, codec),
-            None => files.name(piece),
+            Some(codec) => compressed_file(files.log().region(), segment, codec),
+            None => files.name(segment),
         };
         let Some(theirs) = unless_missing(to.open(&name))? else { continue };
-        if has_other_records(files, piece, to, theirs, &name, codec)? {
+        if has_other_records(files, segment, to, theirs, &name, codec)? {
             return Ok(Presence::Other);
         }
         presence = Presence::Same;
@@ -66,28 +66,28 @@ pub(super) fn presence(files: &LogFiles, piece: Piece, to: &dyn Volume) -> io::R
     Ok(presence)
 }
 
-/// Returns whether all files of a piece have the same records. Readers open only one of them.
-pub(crate) fn have_same_records(files: &LogFiles, piece: Piece) -> io::Result<bool> {
-    let Some(folder) = files.folder_with_several_files(piece) else { return Ok(true) };
+/// Returns whether all files of a segment have the same records. Readers open only one of them.
+pub(crate) fn have_same_records(files: &LogFiles, segment: Segment) -> io::Result<bool> {
+    let Some(folder) = files.folder_with_several_files(segment) else { return Ok(true) };
     for codec in Codec::ALL {
-        let name = compressed_file(folder.log().region(), piece, codec);
+        let name = compressed_file(folder.log().region(), segment, codec);
         let Some(other) = unless_missing(Content::compressed(folder.volume(), &name, codec))? else { continue };
-        if !has_content(folder, piece, other)? {
+        if !has_content(folder, segment, other)? {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-fn has_content(files: &LogFiles, piece: Piece, other: Content) -> io::Result<bool> {
-    let mut other = other.starting_at(piece.start);
-    let mut own = files.open(piece)?;
-    are_equal(piece.start, &mut |buffer, at| own.read_at(buffer, at), &mut |buffer, at| other.read_at(buffer, at))
+fn has_content(files: &LogFiles, segment: Segment, other: Content) -> io::Result<bool> {
+    let mut other = other.starting_at(segment.start);
+    let mut own = files.open(segment)?;
+    are_equal(segment.start, &mut |buffer, at| own.read_at(buffer, at), &mut |buffer, at| other.read_at(buffer, at))
 }
 
 fn has_other_records(
     files: &LogFiles,
-    piece: Piece,
+    segment: Segment,
     to: &dyn Volume,
     theirs: Box<dyn VolumeFile>,
     name: &str,
@@ -97,9 +97,9 @@ fn has_other_records(
         return Ok(!are_equal_files(&*ours, &*theirs)?);
     }
 
-    // An interrupted call may have copied the piece before it was compressed.
+    // An interrupted call may have copied the segment before it was compressed.
     let theirs = codec.map_or(Ok(Content::plain(theirs)), |codec| Content::compressed(to, name, codec));
-    match theirs.and_then(|theirs| has_content(files, piece, theirs)) {
+    match theirs.and_then(|theirs| has_content(files, segment, theirs)) {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(true),
         other => other.map(|are_equal| !are_equal),
     }

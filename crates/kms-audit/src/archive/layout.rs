@@ -3,7 +3,7 @@
 //! ```text
 //! cluster                                      the cluster's name
 //! REGION/0001-9f3a5c7e1b2d4f60/                one unbroken chain
-//!     audit-REGION-*                           its pieces, their summaries, and the signed notes
+//!     audit-REGION-*                           its segments, their summaries, and the signed notes
 //!     witnesses.jsonl                          the public keys
 //! REGION.folders/0001-9f3a5c7e1b2d4f60         in a Region's archive: an empty file for each folder with records
 //! ```

@@ -1,6 +1,6 @@
-//! A note as one line of JSON. Version 2 adds ranges of pieces, expiry, and the notes of mirrors.
+//! A note as one line of JSON. Version 2 adds ranges of segments, expiry, and the notes of mirrors.
 
-use super::{ArchiveNote, ArchivedDay, ArchivedPieces, PLACE_BYTES_MAX, SignedArchiveNote};
+use super::{ArchiveNote, ArchivedDay, ArchivedSegments, PLACE_BYTES_MAX, SignedArchiveNote};
 use crate::json::JsonLine;
 use crate::signing::{read_signature, write_signature};
 use crate::{Day, Head, LogName, RecordHash, Signature};
@@ -29,7 +29,8 @@ struct DayLine {
     day: String,
     first_offset: Option<u64>,
     last_offset: Option<u64>,
-    pieces: Option<u64>,
+    #[serde(rename = "pieces")]
+    segments: Option<u64>,
     first: u64,
     previous: String,
     last: u64,
@@ -86,9 +87,9 @@ fn write(note: &ArchiveNote, signature: Option<&Signature>) -> String {
         line.open_item();
         line.word("day", &day.day.to_string());
         if !is_first_version {
-            line.number("firstOffset", day.pieces.first);
-            line.number("lastOffset", day.pieces.last);
-            line.number("pieces", day.pieces.count);
+            line.number("firstOffset", day.segments.first);
+            line.number("lastOffset", day.segments.last);
+            line.number("pieces", day.segments.count);
         }
         line.number("first", day.first);
         line.hex("previous", day.previous.as_bytes());
@@ -126,13 +127,13 @@ fn read(line: &str) -> Option<(ArchiveNote, Option<Signature>)> {
 }
 
 fn read_day(day: &DayLine) -> Option<ArchivedDay> {
-    let pieces = match day.pieces {
-        Some(count) => ArchivedPieces { first: day.first_offset?, last: day.last_offset?, count },
-        None => ArchivedPieces::FIRST,
+    let segments = match day.segments {
+        Some(count) => ArchivedSegments { first: day.first_offset?, last: day.last_offset?, count },
+        None => ArchivedSegments::FIRST,
     };
     Some(ArchivedDay {
         day: Day::parse(&day.day)?,
-        pieces,
+        segments,
         first: day.first,
         previous: RecordHash::parse(&day.previous)?,
         last: Head { sequence: day.last, hash: RecordHash::parse(&day.hash)? },

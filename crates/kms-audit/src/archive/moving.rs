@@ -1,16 +1,16 @@
-//! Removes closed pieces: copies them to an archive if there is one, has a note signed, and only then deletes them. Every
+//! Removes closed segments: copies them to an archive if there is one, has a note signed, and only then deletes them. Every
 //! step can be repeated, so that the next call completes an interrupted one.
 
-use super::copying::copy_piece;
+use super::copying::copy_segment;
 use super::notes_file::{add_notes, keep_space_for_notes};
 use super::target::{Takes, Target};
-use super::{ArchiveNote, ArchivePlace, ArchivedDay, ArchivedPieces, PLACE_BYTES_MAX, Retention, SignedArchiveNote};
+use super::{ArchiveNote, ArchivePlace, ArchivedDay, ArchivedSegments, PLACE_BYTES_MAX, Retention, SignedArchiveNote};
 use crate::chain::SealedLine;
 use crate::compression::{NoKeys, PART_SUFFIX};
 use crate::event::{RawEvent, may_contain};
 use crate::log_files::{names, unless_missing};
 use crate::verify::Verification;
-use crate::{APPLY_CONTROL_CHANGE, Day, Evidence, LogFiles, Piece, SignerError, Uuid};
+use crate::{APPLY_CONTROL_CHANGE, Day, Evidence, LogFiles, Segment, SignerError, Uuid};
 use kms_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,14 +18,14 @@ use std::io;
 use std::ops::ControlFlow;
 use std::sync::{Mutex, PoisonError};
 
-/// Most old pieces that are removed together. Their space is free only after the last one was copied.
-const OLD_PIECES_AT_ONCE: usize = 16;
+/// Most old segments that are removed together. Their space is free only after the last one was copied.
+const OLD_SEGMENTS_AT_ONCE: usize = 16;
 
-/// Why pieces were not removed. No piece is lost: each one is in the log's directory, or complete in the archive.
+/// Why segments were not removed. No segment is lost: each one is in the log's directory, or complete in the archive.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// Another thread works on the files of closed pieces.
-    #[error("closed pieces of the log are being compressed or archived; try again later")]
+    /// Another thread works on the files of closed segments.
+    #[error("closed segments of the log are being compressed or archived; try again later")]
     Busy,
     /// A removal waits for the same archive, and makes no progress.
     #[error("the folder does not answer")]
@@ -70,7 +70,7 @@ impl ArchiveError {
     }
 }
 
-/// Where removed pieces go.
+/// Where removed segments go.
 #[derive(Clone, Copy, Debug)]
 pub enum Destination<'a> {
     /// They are moved to a directory.
@@ -108,18 +108,18 @@ pub(crate) struct Move<'a> {
     pub(crate) own_directory: &'a Mutex<()>,
 }
 
-/// Removes the pieces of one log, and remembers what keeps later removals small and quick.
+/// Removes the segments of one log, and remembers what keeps later removals small and quick.
 #[derive(Default)]
 pub(crate) struct Remover {
     /// The latest note. The next one includes it if both are of the same day, so that the notes grow by the day and not
-    /// by the piece. A note from the disk is never included, because signing it again would authenticate a forged one.
+    /// by the segment. A note from the disk is never included, because signing it again would authenticate a forged one.
     last_note: Option<SignedArchiveNote>,
     /// The name of the archive's folder that this process has created last.
     folder: Option<String>,
-    /// The stored bytes of compressed pieces, which do not change.
-    sizes: BTreeMap<Piece, u64>,
-    /// Damaged pieces that no note can describe. They stay, and must not keep later pieces from being removed.
-    without_records: BTreeSet<Piece>,
+    /// The stored bytes of compressed segments, which do not change.
+    sizes: BTreeMap<Segment, u64>,
+    /// Damaged segments that no note can describe. They stay, and must not keep later segments from being removed.
+    without_records: BTreeSet<Segment>,
 }
 
 impl fmt::Debug for Remover {
@@ -129,46 +129,51 @@ impl fmt::Debug for Remover {
 }
 
 impl Remover {
-    /// Returns the stored bytes of each piece.
+    /// Returns the stored bytes of each segment.
     pub(crate) fn sizes(&mut self, files: &LogFiles) -> io::Result<Vec<u64>> {
         let mut sizes = Vec::new();
-        for &piece in files.pieces() {
-            let bytes = match self.sizes.get(&piece) {
+        for &segment in files.segments() {
+            let bytes = match self.sizes.get(&segment) {
                 Some(bytes) => *bytes,
-                None => files.stored_bytes(piece)?,
+                None => files.stored_bytes(segment)?,
             };
-            sizes.push((piece, bytes));
+            sizes.push((segment, bytes));
         }
 
-        let is_final = |(piece, _): &(Piece, u64)| !files.is_plain(*piece) && files.has_summary(*piece);
+        let is_final = |(segment, _): &(Segment, u64)| !files.is_plain(*segment) && files.has_summary(*segment);
         self.sizes = sizes.iter().copied().filter(is_final).collect();
         Ok(sizes.into_iter().map(|(_, bytes)| bytes).collect())
     }
 
-    /// Returns the next pieces before `open` that are beyond the limits.
-    pub(crate) fn old_pieces(
+    /// Returns the next segments before `open` that are beyond the limits.
+    pub(crate) fn old_segments(
         &mut self,
         files: &LogFiles,
-        open: Piece,
+        open: Segment,
         retention: Retention,
         now: Timestamp,
-    ) -> io::Result<Vec<Piece>> {
+    ) -> io::Result<Vec<Segment>> {
         let mut count = retention.count_too_many(&self.sizes(files)?, files.volume().free()?);
         if let Some(first_day) = retention.first_day(now) {
-            count = count.max(files.count_before(files.pieces(), first_day, Day::of(now))?);
+            count = count.max(files.count_before(files.segments(), first_day, Day::of(now))?);
         }
-        let old: Vec<Piece> = files.pieces().iter().copied().take(count).filter(|piece| *piece < open).collect();
+        let old: Vec<Segment> =
+            files.segments().iter().copied().take(count).filter(|segment| *segment < open).collect();
         Ok(self.first_batch(&old))
     }
 
-    /// Returns as many of some old pieces as are removed together.
-    pub(crate) fn first_batch(&self, old: &[Piece]) -> Vec<Piece> {
-        old.iter().copied().filter(|piece| !self.without_records.contains(piece)).take(OLD_PIECES_AT_ONCE).collect()
+    /// Returns as many of some old segments as are removed together.
+    pub(crate) fn first_batch(&self, old: &[Segment]) -> Vec<Segment> {
+        old.iter()
+            .copied()
+            .filter(|segment| !self.without_records.contains(segment))
+            .take(OLD_SEGMENTS_AT_ONCE)
+            .collect()
     }
 
-    /// Removes the first of some closed pieces: as many as go into one folder. Returns `None` if none of them has a record.
-    pub(crate) fn remove(&mut self, job: Move<'_>, pieces: &[Piece]) -> Result<Option<Moved>, ArchiveError> {
-        let notes = job.files.notes().map_err(ArchiveError::failed("read the notes of removed pieces"))?;
+    /// Removes the first of some closed segments: as many as go into one folder. Returns `None` if none of them has a record.
+    pub(crate) fn remove(&mut self, job: Move<'_>, segments: &[Segment]) -> Result<Option<Moved>, ArchiveError> {
+        let notes = job.files.notes().map_err(ArchiveError::failed("read the notes of removed segments"))?;
         if let Destination::Archive(archive) = job.destination {
             archive.check(job.files, &notes)?;
         }
@@ -176,12 +181,12 @@ impl Remover {
         let mut target: Option<Target> = None;
         let mut days: Vec<ArchivedDay> = Vec::new();
         let mut removable = Vec::new();
-        for (index, &piece) in pieces.iter().enumerate() {
-            let Some(archived) = job.describe(piece)? else {
-                if job.is_empty(piece) {
-                    removable.push(piece);
+        for (index, &segment) in segments.iter().enumerate() {
+            let Some(archived) = job.describe(segment)? else {
+                if job.is_empty(segment) {
+                    removable.push(segment);
                 } else {
-                    self.without_records.insert(piece);
+                    self.without_records.insert(segment);
                 }
                 continue;
             };
@@ -195,13 +200,13 @@ impl Remover {
                         target.insert(chosen.map_err(ArchiveError::failed("prepare a folder in the archive"))?)
                     }
                 };
-                self.copy(job, piece, target)?;
+                self.copy(job, segment, target)?;
             }
 
             add(&mut days, archived);
-            removable.push(piece);
-            if pieces.get(index + 1).is_none_or(|next| next.day != piece.day) {
-                (job.copied)(piece.day);
+            removable.push(segment);
+            if segments.get(index + 1).is_none_or(|next| next.day != segment.day) {
+                (job.copied)(segment.day);
             }
         }
 
@@ -214,11 +219,11 @@ impl Remover {
         Ok(note.map(|note| note.moved))
     }
 
-    fn copy(&mut self, job: Move<'_>, piece: Piece, target: &Target) -> Result<(), ArchiveError> {
+    fn copy(&mut self, job: Move<'_>, segment: Segment, target: &Target) -> Result<(), ArchiveError> {
         if target.takes == Takes::Nothing {
             return Ok(());
         }
-        let copied = copy_piece(job.files, piece, &*target.folder, job.continues);
+        let copied = copy_segment(job.files, segment, &*target.folder, job.continues);
         // Another chain has written into this folder, as after a snapshot with memory. The next attempt begins a new one.
         if matches!(copied, Err(ArchiveError::Occupied(_))) {
             self.folder = None;
@@ -259,7 +264,7 @@ impl Remover {
         if let Some(target) = target.filter(|target| target.takes != Takes::Nothing) {
             let all = [notes, std::slice::from_ref(&signed)].concat();
             let added = add_notes(&*target.folder, files.log(), files.keeper(), &all, included.as_ref());
-            added.map_err(ArchiveError::failed("write the note of removed pieces"))?;
+            added.map_err(ArchiveError::failed("write the note of removed segments"))?;
         }
         Ok(NewNote { moved: Moved { signed, first: first.first, first_day: first.day }, included })
     }
@@ -272,7 +277,7 @@ struct NewNote {
     included: Option<SignedArchiveNote>,
 }
 
-/// Returns whether a folder that has received `days` takes the next piece too.
+/// Returns whether a folder that has received `days` takes the next segment too.
 fn takes_more(target: &Target, days: &[ArchivedDay], next: &ArchivedDay) -> bool {
     match target.takes {
         Takes::Chain => days.last().is_some_and(|last| last.is_continued_by(next)),
@@ -280,28 +285,28 @@ fn takes_more(target: &Target, days: &[ArchivedDay], next: &ArchivedDay) -> bool
     }
 }
 
-/// Returns whether some pieces directly follow others of the same day.
+/// Returns whether some segments directly follow others of the same day.
 fn continues(earlier: &ArchivedDay, next: &ArchivedDay) -> bool {
     earlier.day == next.day && earlier.is_continued_by(next)
 }
 
-/// Adds pieces to the days of a note. After a gap they get an entry of their own, so that verification still finds it.
+/// Adds segments to the days of a note. After a gap they get an entry of their own, so that verification still finds it.
 fn add(days: &mut Vec<ArchivedDay>, mut next: ArchivedDay) {
     next.changes_to = days.last().map_or(0, |earlier| earlier.changes_to).max(next.changes_to);
     let Some(earlier) = days.last_mut().filter(|earlier| continues(earlier, &next)) else {
         return days.push(next);
     };
 
-    earlier.pieces.last = next.pieces.last;
-    earlier.pieces.count += next.pieces.count;
+    earlier.segments.last = next.segments.last;
+    earlier.segments.count += next.segments.count;
     earlier.last = next.last;
     earlier.changes_to = next.changes_to;
     earlier.findings += next.findings;
 }
 
 impl Move<'_> {
-    /// Stores the note beside the log, and deletes the pieces.
-    fn finish(self, note: Option<&NewNote>, pieces: &[Piece]) -> Result<(), ArchiveError> {
+    /// Stores the note beside the log, and deletes the segments.
+    fn finish(self, note: Option<&NewNote>, segments: &[Segment]) -> Result<(), ArchiveError> {
         let _own_directory = self.own_directory.lock().unwrap_or_else(PoisonError::into_inner);
         // Another removal may have taken over while this one waited for its archive.
         if !(self.continues)() {
@@ -312,18 +317,18 @@ impl Move<'_> {
             let files = self.files;
             let signed = std::slice::from_ref(&moved.signed);
             let added = add_notes(files.volume(), files.log(), files.keeper(), signed, included.as_ref());
-            added.map_err(ArchiveError::failed("write the note of removed pieces"))?;
+            added.map_err(ArchiveError::failed("write the note of removed segments"))?;
         }
-        self.delete(pieces).map_err(ArchiveError::failed("remove a piece from the log's directory"))
+        self.delete(segments).map_err(ArchiveError::failed("remove a segment from the log's directory"))
     }
 
-    /// Reads a piece and describes it for the note; `None` if it has no record.
-    fn describe(self, piece: Piece) -> Result<Option<ArchivedDay>, ArchiveError> {
+    /// Reads a segment and describes it for the note; `None` if it has no record.
+    fn describe(self, segment: Segment) -> Result<Option<ArchivedDay>, ArchiveError> {
         let mut verification = Verification::new(self.files.log(), &Evidence::none(&NoKeys));
         let mut first = None;
         let mut changes_to = 0;
-        let read = self.files.open(piece).and_then(|content| {
-            verification.read_piece(piece, content, &mut |line, head| {
+        let read = self.files.open(segment).and_then(|content| {
+            verification.read_segment(segment, content, &mut |line, head| {
                 if first.is_none() {
                     first = SealedLine::parse(line).map(|sealed| (head.sequence, sealed.previous));
                 }
@@ -334,15 +339,17 @@ impl Move<'_> {
         match read {
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => return Err(ArchiveError::Stopped),
-            Err(error) => verification.unreadable(piece, error).map_err(ArchiveError::failed("read a closed piece"))?,
+            Err(error) => {
+                verification.unreadable(segment, error).map_err(ArchiveError::failed("read a closed segment"))?
+            }
         }
 
         let report = verification.finish();
         let (Some((first, previous)), Some(last)) = (first, report.last) else { return Ok(None) };
-        let pieces = ArchivedPieces { first: piece.start, last: piece.start, count: 1 };
+        let segments = ArchivedSegments { first: segment.start, last: segment.start, count: 1 };
         Ok(Some(ArchivedDay {
-            day: piece.day,
-            pieces,
+            day: segment.day,
+            segments,
             first,
             previous,
             last,
@@ -351,21 +358,21 @@ impl Move<'_> {
         }))
     }
 
-    fn is_empty(self, piece: Piece) -> bool {
-        self.files.open(piece).and_then(|content| content.length()).is_ok_and(|length| length == 0)
+    fn is_empty(self, segment: Segment) -> bool {
+        self.files.open(segment).and_then(|content| content.length()).is_ok_and(|length| length == 0)
     }
 
-    fn delete(self, pieces: &[Piece]) -> io::Result<()> {
+    fn delete(self, segments: &[Segment]) -> io::Result<()> {
         let volume = self.files.volume();
-        for &piece in pieces {
-            for name in names::all_files(self.files.log().region(), piece) {
+        for &segment in segments {
+            for name in names::all_files(self.files.log().region(), segment) {
                 for name in [name.clone() + PART_SUFFIX, name] {
                     if unless_missing(volume.open(&name))?.is_some() {
                         volume.remove(&name)?;
                     }
                 }
             }
-            // After a power cut, the remaining pieces must have no gap between them.
+            // After a power cut, the remaining segments must have no gap between them.
             volume.sync_names()?;
         }
 

@@ -1,4 +1,4 @@
-//! The file beside a log with the notes of its removed pieces, one per line.
+//! The file beside a log with the notes of its removed segments, one per line.
 
 use super::{Keeper, SignedArchiveNote};
 use crate::compression::PART_SUFFIX;
@@ -112,7 +112,7 @@ fn is_same_file(volume: &dyn Volume, name: &str, part: &str) -> io::Result<bool>
     Ok(notes_length.is_some() && notes_length == length_of(part)?)
 }
 
-/// Allocates the space for the next version of the notes, so that a full disk cannot prevent the removal of pieces.
+/// Allocates the space for the next version of the notes, so that a full disk cannot prevent the removal of segments.
 pub(crate) fn keep_space_for_notes(volume: &dyn Volume, log: &LogName, keeper: Keeper) -> io::Result<()> {
     let name = notes_file(log.region(), keeper);
     let part = name.clone() + PART_SUFFIX;

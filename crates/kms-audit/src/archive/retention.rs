@@ -1,15 +1,15 @@
-//! Which pieces of a log are old. No I/O and no clock.
+//! Which segments of a log are old. No I/O and no clock.
 
 use crate::Day;
 use kms_types::Timestamp;
 
 const DAY_MILLIS: u64 = 86_400_000;
-/// A piece takes at most this part of the free space and of the log's limit, because it is plain until it is closed.
-const PIECES_IN_FREE_SPACE: u64 = 32;
-const PIECES_IN_LIMIT: u64 = 8;
-/// Bounds for the length of a piece, in bytes. Searches and forecasts read the open piece without a summary.
-const PIECE_BYTES_MIN: u64 = 1024 * 1024;
-const PIECE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// A segment takes at most this part of the free space and of the log's limit, because it is plain until it is closed.
+const SEGMENTS_IN_FREE_SPACE: u64 = 32;
+const SEGMENTS_IN_LIMIT: u64 = 8;
+/// Bounds for the length of a segment, in bytes. Searches and forecasts read the open segment without a summary.
+const SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
+const SEGMENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// How much of a log stays in its directory. Without any limit, the log keeps half of the space that it could use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,14 +21,14 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// Returns the length at which a piece is closed.
+    /// Returns the length at which a segment is closed.
     #[must_use]
-    pub fn piece_bytes(self, free: u64) -> u64 {
-        let of_limit = self.keep_bytes.unwrap_or(u64::MAX) / PIECES_IN_LIMIT;
-        of_limit.min(free / PIECES_IN_FREE_SPACE).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX)
+    pub fn segment_bytes(self, free: u64) -> u64 {
+        let of_limit = self.keep_bytes.unwrap_or(u64::MAX) / SEGMENTS_IN_LIMIT;
+        of_limit.min(free / SEGMENTS_IN_FREE_SPACE).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX)
     }
 
-    /// Returns how many of the oldest pieces are beyond the limit of bytes. `sizes` has the stored bytes of every piece in
+    /// Returns how many of the oldest segments are beyond the limit of bytes. `sizes` has the stored bytes of every segment in
     /// order, and `free` the space that the log could still use.
     pub(crate) fn count_too_many(self, sizes: &[u64], free: u64) -> usize {
         let mut total: u64 = sizes.iter().sum();
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_pieces_go_until_the_limit_of_bytes_holds() {
+    fn the_oldest_segments_go_until_the_limit_of_bytes_holds() {
         for (keep_bytes, keep_days, free, old) in [
             (Some(50), None, 0, 0),
             (Some(49), None, 0, 1),
@@ -84,10 +84,10 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_is_a_small_part_of_the_free_space_and_of_the_limit() {
+    fn a_segment_is_a_small_part_of_the_free_space_and_of_the_limit() {
         const MIB: u64 = 1024 * 1024;
         let unlimited = Retention::default();
-        assert_eq!([0, 96 * MIB, u64::MAX].map(|free| unlimited.piece_bytes(free)), [MIB, 3 * MIB, 64 * MIB]);
-        assert_eq!(Retention { keep_bytes: Some(16 * MIB), keep_days: None }.piece_bytes(u64::MAX), 2 * MIB);
+        assert_eq!([0, 96 * MIB, u64::MAX].map(|free| unlimited.segment_bytes(free)), [MIB, 3 * MIB, 64 * MIB]);
+        assert_eq!(Retention { keep_bytes: Some(16 * MIB), keep_days: None }.segment_bytes(u64::MAX), 2 * MIB);
     }
 }

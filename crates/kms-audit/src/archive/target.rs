@@ -1,6 +1,6 @@
-//! Chooses the folder of an archive that gets a piece.
+//! Chooses the folder of an archive that gets a segment.
 //!
-//! A process adds pieces only to a folder that it has created. It cannot know whether its machine has returned to a
+//! A process adds segments only to a folder that it has created. It cannot know whether its machine has returned to a
 //! snapshot, and a bucket may have later files of the earlier folders. So each start begins another folder.
 
 use super::copying::{Presence, presence};
@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// Bytes that a Region's name and a chain's folder add to the path of an archive, at most.
 const FOLDER_BYTES_MAX: usize = 64;
 
-/// A directory that gets old pieces.
+/// A directory that gets old segments.
 #[derive(Clone, Copy)]
 pub struct ArchivePlace<'a> {
     /// The directory.
@@ -35,7 +35,7 @@ impl fmt::Debug for ArchivePlace<'_> {
     }
 }
 
-/// The folder that gets the pieces of one removal.
+/// The folder that gets the segments of one removal.
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) folder: Arc<dyn Tree>,
@@ -44,19 +44,19 @@ pub(super) struct Target {
     pub(super) takes: Takes,
 }
 
-/// Which pieces a folder takes.
+/// Which segments a folder takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Takes {
     /// Those that continue its chain.
     Chain,
-    /// Only the note of one piece, which an interrupted removal has copied.
+    /// Only the note of one segment, which an interrupted removal has copied.
     Note,
-    /// Nothing: it has the piece and a note of it.
+    /// Nothing: it has the segment and a note of it.
     Nothing,
 }
 
 impl ArchivePlace<'_> {
-    /// Refuses a directory that must not get pieces. `notes` are those of the log's earlier removals.
+    /// Refuses a directory that must not get segments. `notes` are those of the log's earlier removals.
     pub(super) fn check(self, files: &LogFiles, notes: &[SignedArchiveNote]) -> Result<(), ArchiveError> {
         if self.place.len() + FOLDER_BYTES_MAX > PLACE_BYTES_MAX {
             return Err(ArchiveError::LongPlace(self.place.len()));
@@ -78,7 +78,7 @@ impl ArchivePlace<'_> {
         }
     }
 
-    /// Refuses a directory without a trace of the Region, if it has received pieces before or its share is absent. The next
+    /// Refuses a directory without a trace of the Region, if it has received segments before or its share is absent. The next
     /// mount would hide its files.
     pub(crate) fn check_mounted(self, region: &RegionName, notes: &[SignedArchiveNote]) -> Result<(), ArchiveError> {
         let is_here = |signed: &SignedArchiveNote| {
@@ -101,7 +101,7 @@ impl ArchivePlace<'_> {
         if !has_lost_log {
             return Ok(());
         }
-        let notes = files.notes().map_err(ArchiveError::failed("read the notes of removed pieces"))?;
+        let notes = files.notes().map_err(ArchiveError::failed("read the notes of removed segments"))?;
         if notes.is_empty() { self.require_trace(files.log().region(), &BTreeSet::new()) } else { Ok(()) }
     }
 
@@ -130,12 +130,12 @@ impl ArchivePlace<'_> {
             .map_or(Ok(()), |name| layout::list_folder(&**self.to, region, name))
     }
 
-    /// Returns the folder for a piece, with the public keys in it. `own` names the folder that this process has created.
+    /// Returns the folder for a segment, with the public keys in it. `own` names the folder that this process has created.
     pub(super) fn target(
         self,
         files: &LogFiles,
         notes: &[SignedArchiveNote],
-        piece: &ArchivedDay,
+        segment: &ArchivedDay,
         own: &mut Option<String>,
         draw: &dyn Fn() -> Uuid,
     ) -> io::Result<Target> {
@@ -154,7 +154,7 @@ impl ArchivePlace<'_> {
             && let Some((_, name)) = folders.pop()
         {
             let is_own = Some(&name) == own.as_ref();
-            chosen = takes(files, notes, piece, &*of_region.folder(&name), is_own)?.map(|takes| target(&name, takes));
+            chosen = takes(files, notes, segment, &*of_region.folder(&name), is_own)?.map(|takes| target(&name, takes));
         }
 
         let chosen = match chosen {
@@ -172,15 +172,15 @@ impl ArchivePlace<'_> {
     }
 }
 
-/// Returns what a folder takes of a piece; `None` if the piece does not belong there.
+/// Returns what a folder takes of a segment; `None` if the segment does not belong there.
 fn takes(
     files: &LogFiles,
     notes: &[SignedArchiveNote],
-    piece: &ArchivedDay,
+    segment: &ArchivedDay,
     folder: &dyn Tree,
     is_own: bool,
 ) -> io::Result<Option<Takes>> {
-    let presence = presence(files, piece.first_piece(), folder)?;
+    let presence = presence(files, segment.first_segment(), folder)?;
     if presence == Presence::Other || presence == Presence::Absent && !is_own {
         return Ok(None);
     }
@@ -195,7 +195,7 @@ fn takes(
 
     let mut days = there.iter().flat_map(|signed| &signed.note.days);
     if presence == Presence::Same
-        && days.any(|day| day.first <= piece.first && piece.last.sequence <= day.last.sequence)
+        && days.any(|day| day.first <= segment.first && segment.last.sequence <= day.last.sequence)
     {
         return Ok(Some(Takes::Nothing));
     }
@@ -208,7 +208,7 @@ fn takes(
     }
 
     let last = there.last().and_then(|signed| signed.note.days.last());
-    Ok(last.is_none_or(|last| last.is_continued_by(piece)).then_some(Takes::Chain))
+    Ok(last.is_none_or(|last| last.is_continued_by(segment)).then_some(Takes::Chain))
 }
 
 /// Writes the public keys and the log's declared breaks into a folder. Checkpoints stay out: they name later records.

@@ -1,4 +1,4 @@
-//! Compression of a closed piece.
+//! Compression of a closed segment.
 
 use super::*;
 use crate::{Chain, Day, LogName, MemoryVolume, PowerCut};
@@ -35,7 +35,7 @@ fn files(volume: &MemoryVolume) -> LogFiles {
 }
 
 fn compress(volume: &MemoryVolume) -> Result<(), NotCompressed> {
-    ClosedPiece { files: &files(volume), piece: day().into(), written: None, continues: &|| true }.compress()
+    ClosedSegment { files: &files(volume), segment: day().into(), written: None, continues: &|| true }.compress()
 }
 
 /// Returns the day as readers see it.
@@ -58,7 +58,7 @@ fn finished() -> Vec<String> {
 }
 
 #[test]
-fn a_closed_piece_is_replaced_by_its_compressed_file_while_others_read_it() {
+fn a_closed_segment_is_replaced_by_its_compressed_file_while_others_read_it() {
     let (volume, text) = written(500);
     let reader = volume.open(PLAIN).unwrap();
     compress(&volume).unwrap();
@@ -72,7 +72,7 @@ fn a_closed_piece_is_replaced_by_its_compressed_file_while_others_read_it() {
 }
 
 #[test]
-fn a_power_cut_at_any_step_leaves_the_piece_whole_and_the_next_start_compresses_it() {
+fn a_power_cut_at_any_step_leaves_the_segment_whole_and_the_next_start_compresses_it() {
     let (whole, text) = written(20);
     compress(&whole).unwrap();
     let steps = whole.steps();
@@ -118,7 +118,7 @@ fn a_failing_or_full_disk_leaves_the_plain_file() {
 }
 
 #[test]
-fn a_piece_with_a_changed_record_stays_as_it_is() {
+fn a_segment_with_a_changed_record_stays_as_it_is() {
     let (volume, mut text) = written(20);
     text[2000] ^= 1;
     volume.put(PLAIN, &text);
@@ -128,12 +128,13 @@ fn a_piece_with_a_changed_record_stays_as_it_is() {
 }
 
 #[test]
-fn a_writer_that_ends_does_not_wait_for_the_rest_of_a_piece() {
+fn a_writer_that_ends_does_not_wait_for_the_rest_of_a_segment() {
     let (volume, text) = written(20);
     for calls in 0..10 {
         let left = AtomicU32::new(calls);
         let continues = || left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok();
-        let closed = ClosedPiece { files: &files(&volume), piece: day().into(), written: None, continues: &continues };
+        let closed =
+            ClosedSegment { files: &files(&volume), segment: day().into(), written: None, continues: &continues };
         let error = closed.compress().unwrap_err();
         assert_matches!(error, NotCompressed::Stopped);
         assert_eq!((names(&volume), content(&volume)), (vec![PLAIN.to_owned()], text.clone()));

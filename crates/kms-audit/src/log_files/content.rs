@@ -1,8 +1,8 @@
-//! The content of a piece's file, compressed or not. Offsets count from the start of the piece's day.
+//! The content of a segment's file, compressed or not. Offsets count from the start of the segment's day.
 
 use super::legacy_gzip::CompressedDay;
 use super::length;
-use super::zstandard::CompressedPiece;
+use super::zstandard::CompressedSegment;
 use crate::{Volume, VolumeFile};
 use std::io;
 
@@ -26,7 +26,7 @@ impl Codec {
     }
 }
 
-/// The content of a piece.
+/// The content of a segment.
 #[derive(Debug)]
 pub(crate) struct Content {
     /// Offset of its first byte.
@@ -37,7 +37,7 @@ pub(crate) struct Content {
 #[derive(Debug)]
 enum Stored {
     Plain(Box<dyn VolumeFile>),
-    Zstandard(Box<CompressedPiece>),
+    Zstandard(Box<CompressedSegment>),
     Gzip(Box<CompressedDay>),
 }
 
@@ -51,7 +51,7 @@ impl Content {
     pub(crate) fn compressed(volume: &dyn Volume, name: &str, codec: Codec) -> io::Result<Self> {
         let file = volume.open(name)?;
         let stored = match codec {
-            Codec::Zstandard => Stored::Zstandard(Box::new(CompressedPiece::open(file, name)?)),
+            Codec::Zstandard => Stored::Zstandard(Box::new(CompressedSegment::open(file, name)?)),
             Codec::Gzip => Stored::Gzip(Box::new(CompressedDay::open(file, name)?)),
         };
         Ok(Self { start: 0, stored })
@@ -71,7 +71,7 @@ impl Content {
     pub(crate) fn length(&self) -> io::Result<u64> {
         match &self.stored {
             Stored::Plain(file) => file.length(),
-            Stored::Zstandard(piece) => Ok(piece.length()),
+            Stored::Zstandard(segment) => Ok(segment.length()),
             Stored::Gzip(day) => Ok(day.length()),
         }
     }
@@ -86,7 +86,7 @@ impl Content {
         let distance = offset.checked_sub(self.start).ok_or(io::ErrorKind::InvalidInput)?;
         match &mut self.stored {
             Stored::Plain(file) => file.read_at(buffer, distance),
-            Stored::Zstandard(piece) => piece.read_some(buffer, distance),
+            Stored::Zstandard(segment) => segment.read_some(buffer, distance),
             Stored::Gzip(day) => day.read_at(buffer, distance),
         }
     }

@@ -15,7 +15,7 @@ impl LogFiles {
     pub fn last_journaled(&self) -> io::Result<Option<u64>> {
         let mut last = None;
         read(&*self.volume, &self.log, |_, sealed| {
-            last = self.pieces.last().is_some_and(|piece| piece.day == sealed.day).then_some(sealed.sequence);
+            last = self.segments.last().is_some_and(|segment| segment.day == sealed.day).then_some(sealed.sequence);
             true
         })?;
         Ok(last)

@@ -1,18 +1,18 @@
-//! Reads the lines of a piece, all of them or those of single blocks.
+//! Reads the lines of a segment, all of them or those of single blocks.
 
 use super::content::Content;
 use super::length;
 use crate::record::RECORD_BYTES_MAX;
 use std::io;
 
-/// Length of a block, in bytes. A block is the unit of compression, and the part of a piece that a search skips or reads.
+/// Length of a block, in bytes. A block is the unit of compression, and the part of a segment that a search skips or reads.
 pub(crate) const BLOCK: u64 = 1024 * 1024;
 /// Bytes that are read first. Many readers need only one line.
 const FIRST_CHUNK: usize = 8 * 1024;
 /// Most bytes that are read at once.
 const CHUNK: usize = 256 * 1024;
 
-/// Returns the block of the line that begins at this distance from the start of its piece. A line that begins exactly at a
+/// Returns the block of the line that begins at this distance from the start of its segment. A line that begins exactly at a
 /// boundary belongs to the earlier block, because a reader that starts there cannot know that it is complete.
 pub(crate) const fn block_of(distance: u64) -> u64 {
     distance.saturating_sub(1) / BLOCK
@@ -68,8 +68,8 @@ impl Lines {
         self.read_to - length(self.buffer.len() - self.start)
     }
 
-    /// Returns the length of the piece in bytes.
-    pub(crate) fn piece_length(&self) -> io::Result<u64> {
+    /// Returns the length of the segment in bytes.
+    pub(crate) fn segment_length(&self) -> io::Result<u64> {
         self.content.length()
     }
 

@@ -1,6 +1,6 @@
-//! Finds a record by its sequence number, which increases from line to line and from piece to piece.
+//! Finds a record by its sequence number, which increases from line to line and from segment to segment.
 
-use super::{BLOCK, LineKind, LogFiles, Piece, unless_missing};
+use super::{BLOCK, LineKind, LogFiles, Segment, unless_missing};
 use crate::chain::SealedLine;
 use crate::{Chain, Cursor, Head};
 use std::io;
@@ -11,14 +11,14 @@ impl LogFiles {
     /// # Errors
     /// When a file cannot be read.
     pub fn record(&self, sequence: u64) -> io::Result<Option<Head>> {
-        let Some(piece) = self.piece_with(sequence)? else { return Ok(None) };
-        self.record_in(piece, sequence)
+        let Some(segment) = self.segment_with(sequence)? else { return Ok(None) };
+        self.record_in(segment, sequence)
     }
 
-    /// The same within one piece.
-    pub(super) fn record_in(&self, piece: Piece, sequence: u64) -> io::Result<Option<Head>> {
+    /// The same within one segment.
+    pub(super) fn record_in(&self, segment: Segment, sequence: u64) -> io::Result<Option<Head>> {
         let chain = Chain::new(self.log().clone());
-        let mut lines = self.lines(piece, self.shortly_before(piece, sequence)?)?;
+        let mut lines = self.lines(segment, self.shortly_before(segment, sequence)?)?;
         while let Some(line) = lines.next_line()? {
             let Some(read) = SealedLine::parse(line.bytes) else { continue };
             if read.sequence >= sequence {
@@ -34,10 +34,10 @@ impl LogFiles {
     /// # Errors
     /// When a file cannot be read.
     pub fn position_after(&self, sequence: u64) -> io::Result<Option<Cursor>> {
-        let Some(piece) = self.piece_with(sequence)? else { return Ok(None) };
-        let offset = self.shortly_before(piece, sequence)?;
-        let mut position = Cursor { day: piece.day, offset };
-        let mut lines = self.lines(piece, offset)?;
+        let Some(segment) = self.segment_with(sequence)? else { return Ok(None) };
+        let offset = self.shortly_before(segment, sequence)?;
+        let mut position = Cursor { day: segment.day, offset };
+        let mut lines = self.lines(segment, offset)?;
         while let Some(line) = lines.next_line()?.filter(|line| line.kind != LineKind::Unfinished) {
             let Some(read) = SealedLine::parse(line.bytes) else { continue };
             if read.sequence <= sequence {
@@ -51,12 +51,12 @@ impl LogFiles {
     }
 
     /// Returns the start of a line, at most one block before the place of the record with a sequence number.
-    fn shortly_before(&self, piece: Piece, sequence: u64) -> io::Result<u64> {
-        let mut from = piece.start;
-        let mut to = self.open(piece)?.end()?;
+    fn shortly_before(&self, segment: Segment, sequence: u64) -> io::Result<u64> {
+        let mut from = segment.start;
+        let mut to = self.open(segment)?.end()?;
         while to.saturating_sub(from) > BLOCK {
             let middle = from + (to - from) / 2;
-            match self.first_from(piece, middle, to)? {
+            match self.first_from(segment, middle, to)? {
                 Some((offset, found)) if found <= sequence => from = offset,
                 Some(_) | None => to = middle,
             }
@@ -64,25 +64,25 @@ impl LogFiles {
         Ok(from)
     }
 
-    /// Returns the last piece that begins with a record up to a sequence number.
-    fn piece_with(&self, sequence: u64) -> io::Result<Option<Piece>> {
-        let mut candidates = self.pieces().to_vec();
+    /// Returns the last segment that begins with a record up to a sequence number.
+    fn segment_with(&self, sequence: u64) -> io::Result<Option<Segment>> {
+        let mut candidates = self.segments().to_vec();
         let mut found = None;
-        // A damaged piece matters only if no readable piece shows that the record is elsewhere.
-        let mut damaged: Vec<(Piece, io::Error)> = Vec::new();
+        // A damaged segment matters only if no readable segment shows that the record is elsewhere.
+        let mut damaged: Vec<(Segment, io::Error)> = Vec::new();
 
         // Most records that are asked for are recent.
         let mut probe = candidates.len().saturating_sub(1);
-        while let Some(&piece) = candidates.get(probe) {
-            match unless_missing(self.first_from(piece, piece.start, u64::MAX)).map(Option::flatten) {
+        while let Some(&segment) = candidates.get(probe) {
+            match unless_missing(self.first_from(segment, segment.start, u64::MAX)).map(Option::flatten) {
                 Ok(Some((_, first))) if first <= sequence => {
-                    found = Some(piece);
+                    found = Some(segment);
                     candidates.drain(..=probe);
-                    damaged.retain(|(other, _)| *other > piece);
+                    damaged.retain(|(other, _)| *other > segment);
                 }
                 Ok(Some(_)) => {
                     candidates.truncate(probe);
-                    damaged.retain(|(other, _)| *other < piece);
+                    damaged.retain(|(other, _)| *other < segment);
                 }
                 Ok(None) => _ = candidates.remove(probe),
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -97,11 +97,11 @@ impl LogFiles {
     }
 
     /// Returns position and sequence number of the first record that begins after an offset (or at the beginning of the
-    /// piece) and before `to`.
-    fn first_from(&self, piece: Piece, offset: u64, to: u64) -> io::Result<Option<(u64, u64)>> {
-        let mut lines = self.lines(piece, offset)?;
+    /// segment) and before `to`.
+    fn first_from(&self, segment: Segment, offset: u64, to: u64) -> io::Result<Option<(u64, u64)>> {
+        let mut lines = self.lines(segment, offset)?;
         // The first line may have begun before the offset.
-        let mut is_partial = offset > piece.start;
+        let mut is_partial = offset > segment.start;
         while let Some(line) = lines.next_line()?.filter(|line| line.offset < to) {
             let read = SealedLine::parse(line.bytes).filter(|_| line.kind == LineKind::Whole && !is_partial);
             if let Some(read) = read {

@@ -1,10 +1,10 @@
-//! A piece as a Zstandard file (RFC 8878) that `zstdcat` can print and that can be read from any offset.
+//! A segment as a Zstandard file (RFC 8878) that `zstdcat` can print and that can be read from any offset.
 //!
-//! Each block of the piece is one frame with a checksum. Before them is a skippable frame with their places in the file.
+//! Each block of the segment is one frame with a checksum. Before them is a skippable frame with their places in the file.
 //! Its numbers are little-endian:
 //!
 //! ```text
-//! 0x184D2A50 (4)   bytes that follow (4)   "MAUDIT01" (8)   length of the piece (8)   place of each frame (8 each)
+//! 0x184D2A50 (4)   bytes that follow (4)   "MAUDIT01" (8)   length of the segment (8)   place of each frame (8 each)
 //! ```
 //!
 //! A reader checks that the frames cover the rest of the file, so that the list and `zstdcat` agree.
@@ -27,7 +27,7 @@ const FRAME_BYTES_MAX: u64 = 2 * BLOCK;
 /// A frame has at least its magic number, its header and one header of content.
 const FRAME_BYTES_MIN: u64 = 9;
 
-/// Compresses a piece into an empty file. Calls `may_continue` before each block, and returns its error.
+/// Compresses a segment into an empty file. Calls `may_continue` before each block, and returns its error.
 ///
 /// # Errors
 /// Errors of reading and writing, and that of `may_continue`.
@@ -55,7 +55,7 @@ pub(crate) fn compress(
     to.write_at(&list, 0)
 }
 
-/// Returns the length of the skippable frame of a piece.
+/// Returns the length of the skippable frame of a segment.
 const fn list_length(plain_length: u64) -> u64 {
     FIXED_BYTES + 8 * plain_length.div_ceil(BLOCK)
 }
@@ -72,8 +72,8 @@ fn read_exactly(file: &dyn VolumeFile, offset: u64, count: u64) -> io::Result<Ve
     Ok(bytes)
 }
 
-/// A compressed piece, read like a plain file with one block in memory.
-pub(crate) struct CompressedPiece {
+/// A compressed segment, read like a plain file with one block in memory.
+pub(crate) struct CompressedSegment {
     /// The file's name, for errors.
     name: String,
     file: Box<dyn VolumeFile>,
@@ -85,13 +85,13 @@ pub(crate) struct CompressedPiece {
     bytes: Vec<u8>,
 }
 
-impl std::fmt::Debug for CompressedPiece {
+impl std::fmt::Debug for CompressedSegment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("CompressedPiece").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("CompressedSegment").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
-impl CompressedPiece {
+impl CompressedSegment {
     /// Opens a file.
     ///
     /// # Errors
@@ -104,12 +104,12 @@ impl CompressedPiece {
         Ok(Self { name: name.to_owned(), file, plain_length, places, block: None, bytes: Vec::new() })
     }
 
-    /// Returns the length of the piece in bytes.
+    /// Returns the length of the segment in bytes.
     pub(crate) const fn length(&self) -> u64 {
         self.plain_length
     }
 
-    /// Reads bytes of the piece at an offset, at most to the end of their block.
+    /// Reads bytes of the segment at an offset, at most to the end of their block.
     ///
     /// # Errors
     /// [`io::ErrorKind::InvalidData`] if the block is damaged, and errors of reading.
@@ -143,7 +143,7 @@ impl CompressedPiece {
     }
 }
 
-/// Returns the length of the piece and the places; `None` if the file has no list or an impossible one.
+/// Returns the length of the segment and the places; `None` if the file has no list or an impossible one.
 fn read_list(file: &dyn VolumeFile) -> io::Result<Option<(u64, Vec<u64>)>> {
     let file_length = file.length()?;
     if file_length < FIXED_BYTES {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_reads_the_same_from_every_offset_and_with_a_plain_decoder() {
+    fn a_segment_reads_the_same_from_every_offset_and_with_a_plain_decoder() {
         let block = usize::try_from(BLOCK).unwrap();
         for text in [text(0), text(70_000), vec![b'x'; block]] {
             let file = compressed(&text);

@@ -57,8 +57,8 @@ impl MirrorDirectory {
         Ok(Self { root: root.to_owned(), cluster: cluster.clone(), _lock: lock })
     }
 
-    /// Opens the copies of a Region's logs. Their pieces get a length that suits `retention`, and `draw` gives the random part of a
-    /// new folder's name.
+    /// Opens the copies of a Region's logs. Their segments get a length that suits `retention`, and `draw` gives the
+    /// random part of a new folder's name.
     ///
     /// # Errors
     /// When the end of the newest copy is damaged, or the file system fails.
@@ -89,7 +89,7 @@ impl MirrorDirectory {
         DiskVolume::new(self.root.clone()).free()
     }
 
-    /// Names the cluster in an existing directory that gets this mirror's old pieces.
+    /// Names the cluster in an existing directory that gets this mirror's old segments.
     pub(super) fn mark_archive(&self, archive: &Path) -> io::Result<()> {
         let expected = format!("{}\n", self.cluster);
         match unless_missing(std::fs::read_to_string(archive.join(CLUSTER_FILE)))? {

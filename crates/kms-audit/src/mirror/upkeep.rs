@@ -1,12 +1,12 @@
-//! The work on a mirror's closed pieces: summaries, compression, and the removal of old ones.
+//! The work on a mirror's closed segments: summaries, compression, and the removal of old ones.
 
 use super::{MirrorDirectory, MirroredLog};
 use crate::archive::{Keeper, Move, Remover, keep_space_for_notes};
-use crate::compression::{ClosedPiece, NotCompressed};
+use crate::compression::{ClosedSegment, NotCompressed};
 use crate::log_files::LineKind;
 use crate::{
-    ArchiveError, ArchiveNote, ArchivePlace, CheckpointCopy, Day, Destination, DiskVolume, LogFiles, Moved, Piece,
-    Retention, SignedArchiveNote, Tree, Uuid,
+    ArchiveError, ArchiveNote, ArchivePlace, CheckpointCopy, Day, Destination, DiskVolume, LogFiles, Moved, Retention,
+    Segment, SignedArchiveNote, Tree, Uuid,
 };
 use kms_types::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,24 +16,24 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
-/// The plain pieces of all Regions take at most this part of the mirror's volume.
+/// The plain segments of all Regions take at most this part of the mirror's volume.
 const PLAIN_SHARE_OF_VOLUME: u64 = 4;
 
-/// How long closed pieces stay plain, so that a shipper can finish them.
+/// How long closed segments stay plain, so that a shipper can finish them.
 #[derive(Clone, Copy, Debug)]
 pub struct PlainLimits {
-    /// Pieces that have not changed since this time are compressed.
+    /// Segments that have not changed since this time are compressed.
     pub unchanged_since: SystemTime,
-    /// The limit of each Region's copies, if there is one. Plain pieces take at most half of it.
+    /// The limit of each Region's copies, if there is one. Plain segments take at most half of it.
     pub keep_bytes: Option<u64>,
 }
 
-/// What happens to a mirror's old pieces.
+/// What happens to a mirror's old segments.
 #[derive(Clone, Copy)]
 pub struct MirrorRetention<'a> {
     /// The limits, for all copies of a Region together.
     pub retention: Retention,
-    /// The directory that gets the pieces, in the layout of a mirror; `None` deletes them.
+    /// The directory that gets the segments, in the layout of a mirror; `None` deletes them.
     pub archive: Option<&'a Path>,
     /// The public keys that the archive's folders get, in addition to those beside the copy.
     pub keys: &'a CheckpointCopy,
@@ -56,22 +56,22 @@ impl fmt::Debug for MirrorRetention<'_> {
 pub struct MirrorUpkeep {
     /// By the folder of the copy.
     removers: BTreeMap<PathBuf, Remover>,
-    /// Pieces that stay as they are, as evidence.
-    damaged: BTreeSet<(PathBuf, Piece)>,
+    /// Segments that stay as they are, as evidence.
+    damaged: BTreeSet<(PathBuf, Segment)>,
 }
 
-/// A copy, with the pieces that no longer change.
+/// A copy, with the segments that no longer change.
 struct ListedCopy {
     log: MirroredLog,
-    closed: Vec<Piece>,
+    closed: Vec<Segment>,
 }
 
 impl MirrorUpkeep {
-    /// Summarises closed pieces, and compresses those beyond the limits. Stops soon after `continues` returns `false`.
-    /// Returns whether a piece was compressed before its time, for lack of space.
+    /// Summarises closed segments, and compresses those beyond the limits. Stops soon after `continues` returns `false`.
+    /// Returns whether a segment was compressed before its time, for lack of space.
     ///
     /// # Errors
-    /// The first failure, after all pieces were tried. Their records are unchanged.
+    /// The first failure, after all segments were tried. Their records are unchanged.
     pub fn compress(
         &mut self,
         mirror: &MirrorDirectory,
@@ -87,21 +87,21 @@ impl MirrorUpkeep {
         let mut was_early = false;
         for copies in &regions {
             // Also without retention, because an operator may choose it only when the volume is full.
-            if let Some(ListedCopy { log, .. }) = copies.iter().find(|copy| !copy.log.files.pieces().is_empty()) {
+            if let Some(ListedCopy { log, .. }) = copies.iter().find(|copy| !copy.log.files.segments().is_empty()) {
                 keep_space_for_notes(log.files.volume(), log.files.log(), Keeper::Mirror).unwrap_or_default();
             }
 
             let mut plain_bytes = 0;
-            // The newest pieces are those that a shipper may not have finished.
-            let closed = copies.iter().flat_map(|copy| copy.closed.iter().map(|piece| (&copy.log, *piece)));
-            for (MirroredLog { folder, files }, piece) in closed.rev() {
-                if !continues() || self.damaged.contains(&(folder.clone(), piece)) {
+            // The newest segments are those that a shipper may not have finished.
+            let closed = copies.iter().flat_map(|copy| copy.closed.iter().map(|segment| (&copy.log, *segment)));
+            for (MirroredLog { folder, files }, segment) in closed.rev() {
+                if !continues() || self.damaged.contains(&(folder.clone(), segment)) {
                     continue;
                 }
 
-                let file = folder.join(files.name(piece));
+                let file = folder.join(files.name(segment));
                 let mut is_due = false;
-                if files.is_plain(piece) {
+                if files.is_plain(segment) {
                     let metadata = std::fs::metadata(&file)?;
                     plain_bytes += metadata.len();
                     let is_old = metadata.modified()? <= limits.unchanged_since;
@@ -109,17 +109,17 @@ impl MirrorUpkeep {
                     was_early |= is_due && !is_old;
                 }
 
-                let closed = ClosedPiece { files, piece, written: None, continues };
+                let closed = ClosedSegment { files, segment, written: None, continues };
                 let outcome = if is_due {
                     closed.compress()
-                } else if !files.has_summary(piece) {
+                } else if !files.has_summary(segment) {
                     closed.summarise()
                 } else {
                     continue;
                 };
                 let Err(error) = outcome else { continue };
                 if error.is_damage() {
-                    self.damaged.insert((folder.clone(), piece));
+                    self.damaged.insert((folder.clone(), segment));
                 }
                 if !matches!(error, NotCompressed::Stopped) {
                     first_failure = first_failure.and(Err(io::Error::other(format!("{}: {error}", file.display()))));
@@ -129,7 +129,7 @@ impl MirrorUpkeep {
         first_failure.map(|()| was_early)
     }
 
-    /// Removes some of each Region's pieces that are beyond the limits. Returns the removals. Call it again until it returns
+    /// Removes some of each Region's segments that are beyond the limits. Returns the removals. Call it again until it returns
     /// none.
     ///
     /// # Errors
@@ -149,17 +149,17 @@ impl MirrorUpkeep {
         for (copies, sizes) in regions.iter().zip(sizes) {
             let too_many = old.retention.count_too_many(&sizes, share.saturating_sub(sizes.iter().sum()));
             let mut count =
-                too_many.max(count_too_old(copies, old).map_err(ArchiveError::failed("read a closed piece"))?);
+                too_many.max(count_too_old(copies, old).map_err(ArchiveError::failed("read a closed segment"))?);
 
             for copy in copies {
-                let pieces: Vec<Piece> = copy.closed.iter().copied().take(count).collect();
-                count = count.saturating_sub(copy.log.files.pieces().len());
-                match self.remove(mirror, &regions, &copy.log, &pieces, old, continues) {
+                let segments: Vec<Segment> = copy.closed.iter().copied().take(count).collect();
+                count = count.saturating_sub(copy.log.files.segments().len());
+                match self.remove(mirror, &regions, &copy.log, &segments, old, continues) {
                     Ok(None) => continue,
                     Ok(Some(moved)) => removals.push(moved),
                     Err(error) => first_failure = first_failure.and(Err(error)),
                 }
-                // A later copy must not lose pieces while an earlier one still has some.
+                // A later copy must not lose segments while an earlier one still has some.
                 break;
             }
         }
@@ -171,14 +171,14 @@ impl MirrorUpkeep {
         mirror: &MirrorDirectory,
         regions: &[Vec<ListedCopy>],
         log: &MirroredLog,
-        pieces: &[Piece],
+        segments: &[Segment],
         old: MirrorRetention<'_>,
         continues: &dyn Fn() -> bool,
     ) -> Result<Option<Moved>, ArchiveError> {
         let files = &log.files;
         let remover = self.removers.entry(log.folder.clone()).or_default();
-        let pieces = remover.first_batch(pieces);
-        if pieces.is_empty() {
+        let segments = remover.first_batch(segments);
+        if segments.is_empty() {
             return Ok(None);
         }
 
@@ -197,9 +197,9 @@ impl MirrorUpkeep {
         let mut destination = Destination::Expiry;
         if let Some((to, place)) = &archive {
             destination = Destination::Archive(ArchivePlace { to, place, keys: &keys });
-            for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
-                // A piece that cannot be compressed is archived as it is.
-                ClosedPiece { files, piece, written: None, continues }.compress().unwrap_or_default();
+            for &segment in segments.iter().filter(|segment| files.is_plain(**segment)) {
+                // A segment that cannot be compressed is archived as it is.
+                ClosedSegment { files, segment, written: None, continues }.compress().unwrap_or_default();
             }
         }
 
@@ -207,11 +207,11 @@ impl MirrorUpkeep {
         let own_directory = &Mutex::default();
         remover.remove(
             Move { files, destination, sign: old.sign, continues, copied: &|_| (), draw, own_directory },
-            &pieces,
+            &segments,
         )
     }
 
-    /// Returns the space that the mirror has or could still use, and for each Region the stored bytes of its pieces.
+    /// Returns the space that the mirror has or could still use, and for each Region the stored bytes of its segments.
     fn space(&mut self, mirror: &MirrorDirectory, regions: &[Vec<ListedCopy>]) -> io::Result<(u64, Vec<Sizes>)> {
         let mut usable = mirror.free()?;
         let mut of_regions = Vec::new();
@@ -227,7 +227,7 @@ impl MirrorUpkeep {
     }
 }
 
-/// The stored bytes of pieces, oldest first.
+/// The stored bytes of segments, oldest first.
 type Sizes = Vec<u64>;
 
 /// Lists the copies of each Region, oldest first.
@@ -237,7 +237,7 @@ fn copies_by_region(mirror: &MirrorDirectory) -> io::Result<Vec<Vec<ListedCopy>>
         let mut copies = Vec::new();
         for (index, log) in logs.iter().enumerate() {
             let is_newest = index + 1 == logs.len();
-            let closed = if is_newest { before_last_record(&log.files)? } else { log.files.pieces() };
+            let closed = if is_newest { before_last_record(&log.files)? } else { log.files.segments() };
             copies.push(ListedCopy { log: log.clone(), closed: closed.to_vec() });
         }
         regions.push(copies);
@@ -245,28 +245,28 @@ fn copies_by_region(mirror: &MirrorDirectory) -> io::Result<Vec<Vec<ListedCopy>>
     Ok(regions)
 }
 
-/// Returns the pieces before the one with the last record. That one stays, because the mirror resumes at its record.
-fn before_last_record(files: &LogFiles) -> io::Result<&[Piece]> {
-    let Some((last, earlier)) = files.pieces().split_last() else { return Ok(&[]) };
+/// Returns the segments before the one with the last record. That one stays, because the mirror resumes at its record.
+fn before_last_record(files: &LogFiles) -> io::Result<&[Segment]> {
+    let Some((last, earlier)) = files.segments().split_last() else { return Ok(&[]) };
     let has_record = files.lines(*last, last.start)?.next_line()?.is_some_and(|line| line.kind == LineKind::Whole);
     Ok(if has_record { earlier } else { earlier.split_last().map_or(&[], |(_, earlier)| earlier) })
 }
 
-/// Returns how many of the oldest pieces of a Region's copies are beyond the limit of days.
+/// Returns how many of the oldest segments of a Region's copies are beyond the limit of days.
 fn count_too_old(copies: &[ListedCopy], old: MirrorRetention<'_>) -> io::Result<usize> {
     let Some(first_day) = old.retention.first_day(old.now) else { return Ok(0) };
     let mut count = 0;
     for files in copies.iter().map(|copy| &copy.log.files) {
-        let of_copy = files.count_before(files.pieces(), first_day, Day::of(old.now))?;
+        let of_copy = files.count_before(files.segments(), first_day, Day::of(old.now))?;
         count += of_copy;
-        if of_copy < files.pieces().len() {
+        if of_copy < files.segments().len() {
             break;
         }
     }
     Ok(count)
 }
 
-/// Returns the directory that gets the pieces of a copy, with its path.
+/// Returns the directory that gets the segments of a copy, with its path.
 fn open_archive(
     mirror: &MirrorDirectory,
     regions: &[Vec<ListedCopy>],

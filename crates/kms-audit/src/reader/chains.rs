@@ -168,7 +168,7 @@ fn leads_to(source: &Source, branch: &Branch, sources: &[Source]) -> bool {
 
     let runs = extents().flat_map(|it| &it.runs).map(|run| (run.before.sequence, run.first_time));
     let notes = extents().flat_map(|it| &it.removed).map(|removed| (removed.last.sequence, removed.latest()));
-    // A log whose last pieces were deleted has only its head file to show how it continues.
+    // A log whose last segments were deleted has only its head file to show how it continues.
     let stored = extents().filter_map(|it| it.stored).map(|(head, day)| (head.sequence, day.end()));
     let next = runs.chain(notes).chain(stored).filter(|(sequence, _)| *sequence >= end).min();
     let Some((_, next_time)) = next else { return false };

@@ -4,7 +4,7 @@
 use super::copies::Copies;
 use super::{Catalogue, CheckedCopy, Folder, GapCause, History, RecordGap};
 use crate::{
-    CheckpointCopy, Day, DeclaredBreak, Evidence, Excerpt, Filter, Flaw, LogFiles, LogName, Piece, Report,
+    CheckpointCopy, Day, DeclaredBreak, Evidence, Excerpt, Filter, Flaw, LogFiles, LogName, Report, Segment,
     SignedArchiveNote, SignedCheckpoint, SigningKeyId, Start, UnreadDays, ended_by, verify,
 };
 use kms_types::{ClusterId, RegionName};
@@ -55,7 +55,7 @@ pub struct Check {
     /// Whether only some days or files of the logs were asked for.
     pub is_partial: bool,
     demands_all: bool,
-    /// Findings about files other than pieces.
+    /// Findings about files other than segments.
     flaws: Vec<(LogName, Flaw)>,
 }
 
@@ -137,12 +137,12 @@ impl Check {
         Ok(check)
     }
 
-    /// Takes the pieces from `first` to `last` of a folder, which has its archived pieces already. Pieces from the middle of
-    /// a log are verified from their first record on. `own` are the pieces in the directory itself.
+    /// Takes the segments from `first` to `last` of a folder, which has its archived segments already. Segments from
+    /// the middle of a log are verified from their first record on. `own` are the segments in the directory itself.
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn of_pieces(folder: &Folder, own: &[Piece], (first, last): (Piece, Piece)) -> io::Result<Self> {
+    pub fn of_segments(folder: &Folder, own: &[Segment], (first, last): (Segment, Segment)) -> io::Result<Self> {
         let log = folder.files.log();
         let mut known = folder.evidence.clone().unwrap_or_else(|| CheckpointCopy::new(log.cluster().clone()));
         let has_end = own.last() == Some(&last);
@@ -155,7 +155,7 @@ impl Check {
         let has_start = own.first() == Some(&first) && (has_end || folder.notes.is_empty());
         let (start, notes) =
             if has_start { (Start::Origin, folder.notes.clone()) } else { (Start::Anywhere, Vec::new()) };
-        let files = folder.files.clone().only(|piece| (has_start || first <= piece) && piece <= last);
+        let files = folder.files.clone().only(|segment| (has_start || first <= segment) && segment <= last);
 
         let mut breaks = known.breaks_of(log);
         let end = ended_by(&files, &breaks, &known.checkpoints)?;
@@ -200,7 +200,7 @@ impl Check {
         Ok(())
     }
 
-    /// Checks the keys and notes of every folder, also of one whose pieces a later folder accounts for.
+    /// Checks the keys and notes of every folder, also of one whose segments a later folder accounts for.
     fn compare_folders(&mut self, catalogue: &Catalogue, has_cluster: bool) {
         let verifier = self.known.verifier();
         let mut keys = BTreeSet::new();
@@ -223,12 +223,13 @@ impl Check {
                 }
             }
 
-            // With a cluster, its notes show what is missing, and the piece may still be on its way.
+            // With a cluster, its notes show what is missing, and the segment may still be on its way.
             if !has_cluster && !folder.is_written {
-                let has_note =
-                    |piece: &Piece| folder.notes.iter().flat_map(|signed| &signed.note.days).any(|day| day.has(*piece));
-                if let Some(piece) = folder.files.summaries_without_piece().find(|piece| !has_note(piece)) {
-                    flaw(format!("{path} has the summary of {piece}, but neither its records nor a note"));
+                let has_note = |segment: &Segment| {
+                    folder.notes.iter().flat_map(|signed| &signed.note.days).any(|day| day.has(*segment))
+                };
+                if let Some(segment) = folder.files.summaries_without_segment().find(|segment| !has_note(segment)) {
+                    flaw(format!("{path} has the summary of {segment}, but neither its records nor a note"));
                 }
             }
 
@@ -318,7 +319,7 @@ fn of_folders(catalogue: &Catalogue, cluster: ClusterId) -> CheckpointCopy {
     known
 }
 
-/// Reports the pieces that a given folder lacks, although another copy has their records.
+/// Reports the segments that a given folder lacks, although another copy has their records.
 fn find_missing_in_folders(history: &History, source: Option<usize>, gaps: &[RecordGap], report: &mut Report) {
     let own = history.sources.iter().position(|source| source.is_own_log);
     let is_in_log = |(first, last): (u64, u64)| {

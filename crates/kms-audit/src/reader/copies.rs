@@ -88,7 +88,7 @@ impl Copies<'_> {
         }
         // Files without any unaltered record are in no branch.
         for (source, folder) in self.folders.iter().enumerate() {
-            if self.end_of(source) == 0 && !folder.files.pieces().is_empty() {
+            if self.end_of(source) == 0 && !folder.files.segments().is_empty() {
                 checked.push(self.verify(source, folder, Ending::Uncompared)?);
             }
         }
@@ -107,7 +107,7 @@ impl Copies<'_> {
     }
 
     fn is_emptied(&self, source: usize) -> bool {
-        let is_empty = |folder: &&Folder| folder.files.pieces().is_empty();
+        let is_empty = |folder: &&Folder| folder.files.segments().is_empty();
         let mut of_mirror = self.folders.iter().enumerate().filter(|(_, folder)| folder.is_written);
         let is_oldest = of_mirror.clone().take_while(|(index, _)| *index <= source).all(|(_, folder)| is_empty(folder));
         self.folders.get(source).is_some_and(|folder| folder.is_written)
@@ -160,7 +160,7 @@ impl Copies<'_> {
         let files = &folder.files;
         let breaks = self.known.breaks_of(files.log());
         let by_records = match ended_by(files, &breaks, &self.known.checkpoints) {
-            Err(error) if crate::log_files::is_of_piece(&error) => None,
+            Err(error) if crate::log_files::is_of_segment(&error) => None,
             found => found?.and_then(|at| breaks.get(at)),
         };
         if by_records.is_some() {
@@ -250,7 +250,7 @@ impl Copies<'_> {
     }
 
     /// Returns whether a record without a note is also in the Region's log or in a mirror, or has a note elsewhere. A
-    /// removal copies its pieces before it has the note, and may be interrupted.
+    /// removal copies its segments before it has the note, and may be interrupted.
     fn is_vouched_for(&self, source: usize, sequence: u64) -> bool {
         let vouches = |(index, other): (usize, &super::Source)| {
             let is_written = self.folders.get(index).is_none_or(|folder| folder.is_written);
@@ -270,15 +270,15 @@ fn read_to(folder: &Folder, last: Option<Mark>) -> u64 {
 }
 
 fn last_record(folder: &Folder) -> io::Result<Option<Mark>> {
-    folder.files.last_in(folder.files.pieces(), u64::MAX)
+    folder.files.last_in(folder.files.segments(), u64::MAX)
 }
 
 /// Returns the head at which a copy begins. That is where its notes begin, as far as they lead to its files without a gap.
-/// Drops earlier notes: the operator may have deleted a mirror's oldest pieces by hand since.
+/// Drops earlier notes: the operator may have deleted a mirror's oldest segments by hand since.
 fn beginning(folder: &Folder, notes: &mut Vec<SignedArchiveNote>) -> io::Result<Head> {
     let mut removed: Vec<&ArchivedDay> = folder.notes.iter().flat_map(|signed| &signed.note.days).collect();
     removed.sort_by_key(|day| day.first);
-    let first_record = folder.files.first_in(folder.files.pieces(), 0)?.map(|mark| mark.before);
+    let first_record = folder.files.first_in(folder.files.segments(), 0)?.map(|mark| mark.before);
     let origin = Chain::new(folder.files.log().clone()).origin();
 
     let mut begin = first_record.or(removed.last().map(|day| day.last)).unwrap_or(origin);

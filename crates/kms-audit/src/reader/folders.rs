@@ -5,7 +5,7 @@ use crate::archive::layout::{CLUSTER_FILE, folder_in_place, is_former_folder, li
 use crate::archive::{Keeper, read_notes};
 use crate::log_files::{ArchiveFolder, Archives, names, unless_missing};
 use crate::writer::head_note::HeadFile;
-use crate::{CheckpointCopy, Day, Filter, Head, LogFiles, LogName, Piece, SignedArchiveNote, Tree, Volume, tail};
+use crate::{CheckpointCopy, Day, Filter, Head, LogFiles, LogName, Segment, SignedArchiveNote, Tree, Volume, tail};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,19 +20,19 @@ const ENCLOSING_MAX: usize = 3;
 pub struct Folder {
     /// The directory.
     pub path: PathBuf,
-    /// The files. In a catalogue they include the archived pieces that were found.
+    /// The files. In a catalogue they include the archived segments that were found.
     pub files: LogFiles,
-    /// The notes of removed pieces. Their signatures are not checked.
+    /// The notes of removed segments. Their signatures are not checked.
     pub notes: Vec<SignedArchiveNote>,
     /// The keys and checkpoints beside the files.
     pub evidence: Option<CheckpointCopy>,
-    /// Whether archived pieces are also looked for at the paths in their notes.
+    /// Whether archived segments are also looked for at the paths in their notes.
     pub follows_notes: bool,
     /// Whether a Region or a mirror writes the log here. Otherwise the folder is part of an archive.
     pub(super) is_written: bool,
     /// The last record that was stored here, with the day of its file.
     pub(super) stored: Option<(Head, Day)>,
-    /// Its damaged files other than pieces.
+    /// Its damaged files other than segments.
     pub(super) faults: Vec<String>,
 }
 
@@ -41,7 +41,7 @@ pub struct Folder {
 pub struct Catalogue {
     /// The Regions' own logs.
     pub logs: Vec<Folder>,
-    /// The other chains: the copies of mirrors, and archived pieces that no log or copy accounts for.
+    /// The other chains: the copies of mirrors, and archived segments that no log or copy accounts for.
     pub copies: Vec<Folder>,
     /// Every folder of the mirrors and archives, as it was found.
     pub(super) found: Vec<Folder>,
@@ -148,7 +148,7 @@ impl Folder {
     }
 
     /// The order keeps a running writer from causing a gap: it stores a record before its head, and a note before it removes
-    /// the pieces.
+    /// the segments.
     fn read(directory: &Arc<dyn Tree>, path: &Path, log: LogName, keeper: Keeper) -> io::Result<Self> {
         let mut faults = Vec::new();
         let evidence = unless_damaged(CheckpointCopy::read(&**directory), &mut faults)?.flatten();
@@ -201,11 +201,13 @@ impl Folder {
             }
         }
 
-        let has =
-            |notes: &[SignedArchiveNote], piece| notes.iter().flat_map(|it| &it.note.days).any(|day| day.has(piece));
-        let chain_of = |piece: Piece| chains.iter().rposition(|notes| has(notes, piece)).unwrap_or(chains.len() - 1);
+        let has = |notes: &[SignedArchiveNote], segment| {
+            notes.iter().flat_map(|it| &it.note.days).any(|day| day.has(segment))
+        };
+        let chain_of =
+            |segment: Segment| chains.iter().rposition(|notes| has(notes, segment)).unwrap_or(chains.len() - 1);
         let part = |(index, notes): (usize, &Vec<SignedArchiveNote>)| {
-            let files = self.files.clone().only(|piece| chains.len() == 1 || chain_of(piece) == index);
+            let files = self.files.clone().only(|segment| chains.len() == 1 || chain_of(segment) == index);
             Self { files, notes: notes.clone(), ..self.clone() }
         };
         chains.iter().enumerate().map(part).collect()
@@ -213,7 +215,7 @@ impl Folder {
 }
 
 impl Catalogue {
-    /// Joins each log and each copy with its archived pieces. `found` are the folders of mirrors and archives, and `roots`
+    /// Joins each log and each copy with its archived segments. `found` are the folders of mirrors and archives, and `roots`
     /// their directories.
     #[must_use]
     pub fn of(logs: Vec<Folder>, found: Vec<Folder>, roots: Vec<Arc<dyn Tree>>) -> Self {
@@ -234,14 +236,15 @@ impl Catalogue {
         for (folder, listed) in newest_first.into_iter().rev() {
             for chain in folder.by_chain() {
                 let others = || logs.iter().chain(&copies).chain(&of_archives);
-                let is_read = |piece: &Piece| others().any(|other: &Folder| other.files.reads_from(listed, *piece));
+                let is_read =
+                    |segment: &Segment| others().any(|other: &Folder| other.files.reads_from(listed, *segment));
                 let is_known = |note: &SignedArchiveNote| others().any(|other| other.notes.contains(note));
 
-                let pieces = chain.files.pieces();
-                let is_accounted_for = if pieces.is_empty() {
+                let segments = chain.files.segments();
+                let is_accounted_for = if segments.is_empty() {
                     chain.notes.last().is_none_or(is_known)
                 } else {
-                    pieces.iter().all(is_read)
+                    segments.iter().all(is_read)
                 };
                 if !is_accounted_for {
                     of_archives.push(chain.joined(&archives));
@@ -277,7 +280,7 @@ impl Catalogue {
             let Some((parent, number)) = folder.path.parent().zip(number_of(name)) else { continue };
             present.insert(name);
             by_parent.entry(parent).or_default().insert(number);
-            if folder.files.pieces().first().is_some_and(|piece| Some(piece.day) < from) {
+            if folder.files.segments().first().is_some_and(|segment| Some(segment.day) < from) {
                 first_number = first_number.max(number);
             }
         }
@@ -301,7 +304,7 @@ impl Catalogue {
         Ok(missing)
     }
 
-    /// Returns a sentence for each damaged file that is no piece.
+    /// Returns a sentence for each damaged file that is no segment.
     pub fn faults(&self) -> impl Iterator<Item = (&LogName, String)> {
         self.logs.iter().chain(&self.found).flat_map(|folder| {
             folder.faults.iter().map(|fault| (folder.files.log(), folder.path.join(fault).display().to_string()))

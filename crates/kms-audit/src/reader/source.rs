@@ -36,7 +36,7 @@ pub struct Extent {
     pub stored: Option<(Head, Day)>,
     /// The ends of former logs that the Region has declared lost.
     pub losses: Vec<LostEnd>,
-    /// Whether one of its pieces begins or ends with something that is no record.
+    /// Whether one of its segments begins or ends with something that is no record.
     pub has_damage: bool,
 }
 
@@ -108,7 +108,7 @@ impl Holder for LogFiles {
 
 impl Extent {
     /// Describes files with their notes and the log's declared breaks. Of the days before `from` it has only the last
-    /// pieces and the last note, which show that nothing later is missing.
+    /// segments and the last note, which show that nothing later is missing.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -119,9 +119,9 @@ impl Extent {
         from: Option<Timestamp>,
     ) -> io::Result<Self> {
         let first_day = from.map(Day::of);
-        let earlier = files.pieces().partition_point(|piece| Some(piece.day) < first_day);
-        // The last piece may be empty.
-        let (runs, has_damage) = files.runs(files.pieces().get(earlier.saturating_sub(2)..).unwrap_or_default())?;
+        let earlier = files.segments().partition_point(|segment| Some(segment.day) < first_day);
+        // The last segment may be empty.
+        let (runs, has_damage) = files.runs(files.segments().get(earlier.saturating_sub(2)..).unwrap_or_default())?;
 
         let mut removed = Vec::new();
         for note in notes.iter().map(|signed| &signed.note) {

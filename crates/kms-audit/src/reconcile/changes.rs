@@ -49,7 +49,7 @@ impl Changes {
         match self.obligations.get_mut(&(region.clone(), index, event.clone())) {
             // A request may refer to the change that it made. It does so only if it received the index.
             None if self.known.contains(&(region.clone(), index)) => None,
-            None => Some(Discrepancy::UnfoundedRecord { region, sequence, index, event }),
+            None => Some(Discrepancy::UnbootstrappedRecord { region, sequence, index, event }),
             Some(recorded) if *recorded => Some(Discrepancy::RecordedTwice { region, sequence, index, event }),
             Some(recorded) => {
                 *recorded = true;

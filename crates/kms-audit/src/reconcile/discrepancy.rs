@@ -84,7 +84,7 @@ pub enum Discrepancy {
     },
     /// A record refers to a change that the control log does not have.
     #[error("record {sequence} of {region}, {event}, refers to change {index}, which the control log does not have")]
-    UnfoundedRecord {
+    UnbootstrappedRecord {
         /// The Region.
         region: RegionName,
         /// Sequence number of the record.

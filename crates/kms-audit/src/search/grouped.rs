@@ -1,15 +1,15 @@
-//! Joins the groups of calls of consecutive pieces, so that a reader gets each kind of call once instead of once a piece.
+//! Joins the groups of calls of consecutive segments, so that a reader gets each kind of call once instead of once a segment.
 
 use super::{Cursor, Page};
 use crate::CallGroup;
-use crate::log_files::{LogFiles, Piece, is_of_piece};
+use crate::log_files::{LogFiles, Segment, is_of_segment};
 use crate::summary::{Question, Summary};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 
-/// Most pieces that are joined at once, which bounds the time between two pages.
-const PIECES_MAX: usize = 128;
-/// Bytes of different groups after which no further piece is joined.
+/// Most segments that are joined at once, which bounds the time between two pages.
+const SEGMENTS_MAX: usize = 128;
+/// Bytes of different groups after which no further segment is joined.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The groups that a search has yet to return.
@@ -32,27 +32,29 @@ impl Grouped {
         !self.waiting.is_empty()
     }
 
-    /// Takes the first pieces, as long as their groups can replace their records, up to one of `cut_pieces`. Returns
+    /// Takes the first segments, as long as their groups can replace their records, up to one of `cut_segments`. Returns
     /// the position after them.
     pub(super) fn collect(
         &mut self,
         files: &LogFiles,
         question: &Question,
-        pieces: &mut VecDeque<Piece>,
-        cut_pieces: &[Piece],
+        segments: &mut VecDeque<Segment>,
+        cut_segments: &[Segment],
     ) -> io::Result<Option<Cursor>> {
         let mut joined: BTreeMap<String, CallGroup> = BTreeMap::new();
         let mut bytes = 0;
         let mut end = None;
-        for _ in 0..PIECES_MAX {
-            let Some(&piece) = pieces.front().filter(|piece| bytes < BYTES_MAX && !cut_pieces.contains(piece)) else {
+        for _ in 0..SEGMENTS_MAX {
+            let Some(&segment) =
+                segments.front().filter(|segment| bytes < BYTES_MAX && !cut_segments.contains(segment))
+            else {
                 break;
             };
-            let content = match files.open(piece) {
-                Err(error) if is_of_piece(&error) => break,
+            let content = match files.open(segment) {
+                Err(error) if is_of_segment(&error) => break,
                 opened => opened?,
             };
-            let Some(summary) = Summary::open(files, piece, content.length()?)? else { break };
+            let Some(summary) = Summary::open(files, segment, content.length()?)? else { break };
             let Some(calls) = summary.calls_within(question)? else { break };
             if !calls.emptied.is_disjoint(&self.tested) {
                 break;
@@ -68,8 +70,8 @@ impl Grouped {
                 }
             }
             self.emptied.extend(calls.emptied);
-            end = Some(Cursor { day: piece.day, offset: content.end()? });
-            pieces.pop_front();
+            end = Some(Cursor { day: segment.day, offset: content.end()? });
+            segments.pop_front();
         }
 
         let mut groups: Vec<CallGroup> =

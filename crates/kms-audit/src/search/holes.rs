@@ -24,7 +24,7 @@ pub struct Hole {
     pub after: Option<Timestamp>,
     /// The time of the record after them, if the files have it.
     pub before: Option<Timestamp>,
-    /// Whether a file is damaged. Otherwise their piece was removed during the search.
+    /// Whether a file is damaged. Otherwise their segment was removed during the search.
     pub is_damage: bool,
 }
 

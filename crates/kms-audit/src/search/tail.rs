@@ -3,7 +3,7 @@
 use super::filter::Read;
 use super::holes::Continuity;
 use super::{Filter, Found, Hole, Sequences};
-use crate::log_files::{Line, LineKind, Lines, LogFiles, Mark, Piece, is_of_piece};
+use crate::log_files::{Line, LineKind, Lines, LogFiles, Mark, Segment, is_of_segment};
 use crate::{Cursor, Day};
 use std::io;
 
@@ -42,9 +42,9 @@ pub fn tail_while(
     count: usize,
     continues: &dyn Fn() -> bool,
 ) -> io::Result<Tail> {
-    let mut pieces = files.pieces();
+    let mut segments = files.segments();
     if let Some(range) = range {
-        pieces = pieces.get(files.index_of(range.first)?..=files.last_index_for(range.last)?).unwrap_or_default();
+        segments = segments.get(files.index_of(range.first)?..=files.last_index_for(range.last)?).unwrap_or_default();
     }
     let mut reading = Backwards {
         files,
@@ -58,16 +58,16 @@ pub fn tail_while(
 
     let question = filter.question();
     let check_time = || if continues() { Ok(()) } else { Err(io::Error::from(io::ErrorKind::TimedOut)) };
-    for &piece in pieces.iter().rev() {
-        if reading.is_full() || filter.from.is_some_and(|from| piece.day < Day::of(from)) {
+    for &segment in segments.iter().rev() {
+        if reading.is_full() || filter.from.is_some_and(|from| segment.day < Day::of(from)) {
             break;
         }
         check_time()?;
-        let (mut lines, mut blocks) = match files.blocks(piece, &question) {
+        let (mut lines, mut blocks) = match files.blocks(segment, &question) {
             Ok(Some(opened)) => opened,
             Ok(None) => continue,
             Err(error) => {
-                reading.pass_error(piece.begin(), error)?;
+                reading.pass_error(segment.begin(), error)?;
                 continue;
             }
         };
@@ -76,7 +76,7 @@ pub fn tail_while(
             && let Some(block) = blocks.pop()
         {
             check_time()?;
-            reading.read_block(piece, &mut lines, block)?;
+            reading.read_block(segment, &mut lines, block)?;
         }
     }
 
@@ -101,7 +101,7 @@ impl Backwards<'_> {
         self.tail.found.len() >= self.count || self.bytes > TAIL_BYTES_MAX || self.tail.holes.len() >= HOLES_MAX
     }
 
-    fn read_block(&mut self, piece: Piece, lines: &mut Lines, block: u64) -> io::Result<()> {
+    fn read_block(&mut self, segment: Segment, lines: &mut Lines, block: u64) -> io::Result<()> {
         let mut of_block = Vec::new();
         let read = lines.enter_block(block, 0).and_then(|()| {
             while let Some(line) = lines.next_line()?.filter(|line| line.kind != LineKind::Unfinished) {
@@ -110,13 +110,13 @@ impl Backwards<'_> {
             Ok(())
         });
         if let Err(error) = read {
-            self.pass_error(Cursor { day: piece.day, offset: lines.position() }, error)?;
+            self.pass_error(Cursor { day: segment.day, offset: lines.position() }, error)?;
         }
 
         while !self.is_full()
             && let Some((offset, end, kind, bytes)) = of_block.pop()
         {
-            self.take(piece.day, &Line { offset, end, bytes: &bytes, kind })?;
+            self.take(segment.day, &Line { offset, end, bytes: &bytes, kind })?;
         }
         Ok(())
     }
@@ -156,7 +156,7 @@ impl Backwards<'_> {
     }
 
     fn pass_error(&mut self, at: Cursor, error: io::Error) -> io::Result<()> {
-        if self.range.is_some() && is_of_piece(&error) { self.add_damage(at) } else { Err(error) }
+        if self.range.is_some() && is_of_segment(&error) { self.add_damage(at) } else { Err(error) }
     }
 
     fn add_damage(&mut self, at: Cursor) -> io::Result<()> {

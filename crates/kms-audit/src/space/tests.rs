@@ -7,7 +7,7 @@ const GIB: u64 = 1 << 30;
 const HOUR: u64 = 3_600;
 const DAY: u64 = 24 * HOUR;
 
-/// A log whose pieces shrink to 7 %, each a fifth of a piece after it was closed.
+/// A log whose segments shrink to 7 %, each a fifth of a segment after it was closed.
 #[derive(Clone, Copy)]
 struct Log {
     size: u64,
@@ -21,14 +21,14 @@ impl Log {
     }
 
     fn used(&self, second: u64) -> u64 {
-        let piece = (64 * MIB).min(self.size / 32);
+        let segment = (64 * MIB).min(self.size / 32);
         let written = self.plain_bytes_a_second * second;
-        let compressed = written.saturating_sub(piece / 5) / piece;
-        let stored_piece = piece * 7 / 100;
-        compressed.min(self.keep_bytes / stored_piece) * stored_piece + written - compressed * piece
+        let compressed = written.saturating_sub(segment / 5) / segment;
+        let stored_segment = segment * 7 / 100;
+        compressed.min(self.keep_bytes / stored_segment) * stored_segment + written - compressed * segment
     }
 
-    /// Returns the seconds that the compressed pieces take to fill some bytes.
+    /// Returns the seconds that the compressed segments take to fill some bytes.
     const fn seconds_for(&self, bytes: u64) -> u64 {
         bytes / (self.plain_bytes_a_second * 7 / 100)
     }
@@ -59,7 +59,7 @@ fn a_growing_log_is_forecast_from_a_quarter_of_its_volume_on() {
 }
 
 #[test]
-fn the_open_piece_of_a_quiet_log_is_no_trend() {
+fn the_open_segment_of_a_quiet_log_is_no_trend() {
     let log = Log::new(10 * GIB, 10);
     let forecasts = forecasts(log.size, 1, 6 * HOUR, |second| log.used(second));
     assert!(forecasts.iter().all(|(_, forecast)| forecast.is_none()), "{forecasts:?}");

@@ -1,4 +1,4 @@
-//! Builds the summary of a piece from the fields of its records: in memory while the piece is written, into a file, or
+//! Builds the summary of a segment from the fields of its records: in memory while the segment is written, into a file, or
 //! into a fingerprint for verification.
 
 use super::calls::Grouping;
@@ -13,14 +13,14 @@ use std::io::{self, Write};
 /// Filters do not compress, and the calls are few.
 const LEVEL: i32 = 1;
 
-/// Takes every line of a piece, and writes the entries of its blocks.
+/// Takes every line of a segment, and writes the entries of its blocks.
 #[derive(Debug)]
 pub(crate) struct Summariser<W> {
     entries: W,
     version: Version,
     /// Bytes of the lines so far.
-    piece_length: u64,
-    piece_times: Times,
+    segment_length: u64,
+    segment_times: Times,
     calls: Grouping,
     /// The number of the block whose lines are being added, with their times and terms.
     block: u64,
@@ -33,8 +33,8 @@ impl<W: Write> Summariser<W> {
         Self {
             entries,
             version,
-            piece_length: 0,
-            piece_times: Times::NONE,
+            segment_length: 0,
+            segment_times: Times::NONE,
             calls: Grouping::new(version),
             block: 0,
             times: Times::NONE,
@@ -43,8 +43,8 @@ impl<W: Write> Summariser<W> {
     }
 
     /// Returns the bytes of the lines so far.
-    pub(crate) const fn piece_length(&self) -> u64 {
-        self.piece_length
+    pub(crate) const fn segment_length(&self) -> u64 {
+        self.segment_length
     }
 
     /// Parses and adds the next line, without its end.
@@ -54,8 +54,8 @@ impl<W: Write> Summariser<W> {
 
     /// Adds the next line, without its end. It has no fields if it is not a record.
     pub(crate) fn add(&mut self, line: &[u8], fields: Option<&Fields>) -> io::Result<()> {
-        self.end_blocks_before(block_of(self.piece_length))?;
-        self.piece_length += length(line.len()) + 1;
+        self.end_blocks_before(block_of(self.segment_length))?;
+        self.segment_length += length(line.len()) + 1;
 
         if let Some(fields) = fields.filter(|fields| fields.is_summarised) {
             self.terms.extend(&fields.terms);
@@ -79,7 +79,7 @@ impl<W: Write> Summariser<W> {
             self.entries.write_all(numbers.map(u64::to_le_bytes).as_flattened())?;
             self.entries.write_all(&filter)?;
 
-            self.piece_times.include(self.times);
+            self.segment_times.include(self.times);
             self.block += 1;
             self.times = Times::NONE;
             self.terms.clear();
@@ -88,9 +88,13 @@ impl<W: Write> Summariser<W> {
     }
 
     fn end(mut self) -> io::Result<(W, Header, Option<Calls>)> {
-        self.end_blocks_before(self.piece_length.div_ceil(BLOCK))?;
-        let header =
-            Header { version: self.version, piece_length: self.piece_length, times: self.piece_times, calls_at: 0 };
+        self.end_blocks_before(self.segment_length.div_ceil(BLOCK))?;
+        let header = Header {
+            version: self.version,
+            segment_length: self.segment_length,
+            times: self.segment_times,
+            calls_at: 0,
+        };
         Ok((self.entries, header, self.calls.finish()))
     }
 }
@@ -112,14 +116,14 @@ impl<'a> SummaryFile<'a> {
 }
 
 impl Summariser<Vec<u8>> {
-    /// Ends the summary of a piece whose last record is `last`.
+    /// Ends the summary of a segment whose last record is `last`.
     pub(crate) fn close(self, last: Head) -> io::Result<WrittenSummary> {
         let (entries, header, calls) = self.end()?;
         Ok(WrittenSummary { entries, header, calls, last })
     }
 }
 
-/// The summary of the records that the writer has put into a closed piece.
+/// The summary of the records that the writer has put into a closed segment.
 #[derive(Debug)]
 pub(crate) struct WrittenSummary {
     entries: Vec<u8>,
@@ -130,8 +134,8 @@ pub(crate) struct WrittenSummary {
 
 impl WrittenSummary {
     /// Returns whether a file with an unbroken chain, this length and this last record has exactly these records.
-    pub(crate) fn is_of(&self, piece_length: u64, last: Option<Head>) -> bool {
-        self.header.piece_length == piece_length && Some(self.last) == last
+    pub(crate) fn is_of(&self, segment_length: u64, last: Option<Head>) -> bool {
+        self.header.segment_length == segment_length && Some(self.last) == last
     }
 
     /// Writes the summary into an empty file, and syncs it.

@@ -1,4 +1,4 @@
-//! The calls of a piece in groups, for the forecast of a failover.
+//! The calls of a segment in groups, for the forecast of a failover.
 //!
 //! Calls are in one group if no access decision can distinguish them. The exception is the encryption context: a name
 //! with many values, such as the ID of an object, would put each call into a group of its own. So such values are
@@ -15,7 +15,7 @@ use std::io::{self, Read, Write};
 
 /// Most values of a name in the encryption context that are kept.
 const VALUES_MAX: usize = 256;
-/// Most memory for the groups and values of one piece, measured by the length of their texts.
+/// Most memory for the groups and values of one segment, measured by the length of their texts.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Fewest records for each group. With fewer, the groups would cost more space than they save time.
 const RECORDS_PER_GROUP_MIN: u64 = 4;
@@ -50,7 +50,7 @@ impl CallGroup {
     }
 }
 
-/// All records of a piece, in groups.
+/// All records of a segment, in groups.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     /// The names in the encryption context whose values are emptied, in lower case.
@@ -78,7 +78,7 @@ impl Calls {
     }
 }
 
-/// Puts the records of a piece into groups, in bounded memory.
+/// Puts the records of a segment into groups, in bounded memory.
 #[derive(Debug, Default)]
 pub(super) struct Grouping {
     version: Version,
@@ -106,7 +106,7 @@ impl Grouping {
         }
 
         let read = meaning(call, self.version);
-        if let ReadLine::Use(call) = &*read {
+        if let ReadLine::KeyUse(call) = &*read {
             self.count_values(call);
         }
         self.records += 1;
@@ -117,7 +117,7 @@ impl Grouping {
         }
     }
 
-    /// Frees the memory. The piece gets no groups.
+    /// Frees the memory. The segment gets no groups.
     pub(super) fn give_up(&mut self) {
         *self = Self { has_given_up: true, ..Self::default() };
     }
@@ -125,7 +125,7 @@ impl Grouping {
     /// Adds records to their group. `line` is one of them.
     fn insert(&mut self, mut read: Cow<'_, ReadLine>, line: &[u8], records: CallGroup) {
         if !self.emptied.is_empty()
-            && let ReadLine::Use(call) = read.to_mut()
+            && let ReadLine::KeyUse(call) = read.to_mut()
         {
             call.keep_context(|name| !self.emptied.contains(name));
         }
@@ -134,7 +134,7 @@ impl Grouping {
         }
 
         let record = match &*read {
-            ReadLine::Use(call) | ReadLine::Session(call) => call.to_line(),
+            ReadLine::KeyUse(call) | ReadLine::Session(call) => call.to_line(),
             _ => String::from_utf8_lossy(line).into_owned(),
         };
         self.bytes += record.len();
@@ -184,7 +184,7 @@ impl Grouping {
 /// Returns the group of a call. A forecast ignores calls that have failed for another reason than access, so they share one.
 fn meaning(read: &ReadLine, version: Version) -> Cow<'_, ReadLine> {
     let shared = match read {
-        ReadLine::Use(call) if call.outcome() == CallOutcome::Failed => ReadLine::Other,
+        ReadLine::KeyUse(call) if call.outcome() == CallOutcome::Failed => ReadLine::Other,
         ReadLine::Regional(call) if version == Version::First && call.operation.is_read_only() => ReadLine::Other,
         // The first version has one group for all changes of a principal.
         ReadLine::Regional(call) if version == Version::First => ReadLine::Regional(RegionalCall {

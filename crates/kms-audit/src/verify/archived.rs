@@ -1,9 +1,9 @@
-//! The signed notes of removed pieces. Each fixes the last record of a day's pieces. If their files are missing, the note
+//! The signed notes of removed segments. Each fixes the last record of a day's segments. If their files are missing, the note
 //! replaces them.
 
 use super::{Evidence, Flaw};
 use crate::log_files::length;
-use crate::{ArchiveNote, ArchivedDay, Day, Head, LogFiles, LogName, Piece, RecordHash, SignedArchiveNote, Verifier};
+use crate::{ArchiveNote, ArchivedDay, Day, Head, LogFiles, LogName, RecordHash, Segment, SignedArchiveNote, Verifier};
 use kms_types::Timestamp;
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ pub struct UnreadDays {
     pub records: (u64, u64),
     /// Index of the last change of the control log that is recorded there; zero if there is none.
     pub changes_to: u64,
-    /// Number of other pieces of their notes' days that exist, and were read.
-    pub pieces_found: u64,
+    /// Number of other segments of their notes' days that exist, and were read.
+    pub segments_found: u64,
     /// Whether the folder that their note names was read, and lacks them.
     pub is_missing_in_folder: bool,
 }
@@ -36,7 +36,7 @@ impl UnreadDays {
                         == (self.time, &self.place, self.records.0) =>
             {
                 (last.days.1, last.records.1, last.changes_to) = (self.days.1, self.records.1, self.changes_to);
-                last.pieces_found += self.pieces_found;
+                last.segments_found += self.segments_found;
             }
             _ => list.push(self),
         }
@@ -53,14 +53,14 @@ impl std::fmt::Display for UnreadDays {
     }
 }
 
-/// Pieces that a note describes.
+/// Segments that a note describes.
 #[derive(Clone, Debug)]
 pub(super) struct Noted {
     pub(super) day: ArchivedDay,
     time: Timestamp,
     archive: String,
     /// Number of them that are among the files.
-    pieces_found: u64,
+    segments_found: u64,
     has_folder: bool,
     /// Whether one of them was removed while the verification ran.
     pub(super) is_being_removed: bool,
@@ -69,7 +69,7 @@ pub(super) struct Noted {
 impl Noted {
     fn of(note: &ArchiveNote, day: &ArchivedDay) -> Self {
         let archive = note.archive().to_owned();
-        Self { day: *day, time: note.time, archive, pieces_found: 0, has_folder: false, is_being_removed: false }
+        Self { day: *day, time: note.time, archive, segments_found: 0, has_folder: false, is_being_removed: false }
     }
 
     /// Describes some of their records as not read.
@@ -80,7 +80,7 @@ impl Noted {
             days: (self.day.day, self.day.day),
             records: (first, last),
             changes_to: self.day.changes_to,
-            pieces_found: self.pieces_found,
+            segments_found: self.segments_found,
             is_missing_in_folder: self.has_folder,
         }
     }
@@ -95,7 +95,7 @@ pub(super) struct Archived<'a> {
     unsigned: usize,
     /// The last records that the notes name.
     heads: BTreeSet<Head>,
-    /// The pieces of which some are not among the files, by their first record.
+    /// The segments of which some are not among the files, by their first record.
     incomplete: Vec<Noted>,
 }
 
@@ -117,9 +117,9 @@ impl<'a> Archived<'a> {
     pub(super) fn compare_with(&mut self, files: &LogFiles) -> Vec<Flaw> {
         for note in &self.notes {
             for day in note.days.iter().filter(|day| !files.has_all_of(day)) {
-                let pieces_found = length(files.pieces_of(day).len());
+                let segments_found = length(files.segments_of(day).len());
                 self.incomplete.push(Noted {
-                    pieces_found,
+                    segments_found,
                     has_folder: files.has_folder_of(note),
                     ..Noted::of(note, day)
                 });
@@ -129,10 +129,10 @@ impl<'a> Archived<'a> {
         vec![Flaw::ArchiveNote; self.unsigned]
     }
 
-    /// Adds the latest of the notes that describes a piece which was just removed. Returns whether there is one.
-    pub(super) fn add_note_of(&mut self, piece: Piece, notes: &[SignedArchiveNote]) -> bool {
+    /// Adds the latest of the notes that describes a segment which was just removed. Returns whether there is one.
+    pub(super) fn add_note_of(&mut self, segment: Segment, notes: &[SignedArchiveNote]) -> bool {
         for signed in notes.iter().rev() {
-            let Some(day) = signed.note.days.iter().find(|day| day.has(piece)) else { continue };
+            let Some(day) = signed.note.days.iter().find(|day| day.has(segment)) else { continue };
             if is_genuine(signed, &self.log, self.verifier) {
                 self.heads.insert(day.last);
                 self.incomplete.push(Noted { is_being_removed: true, ..Noted::of(&signed.note, day) });
@@ -143,13 +143,13 @@ impl<'a> Archived<'a> {
         false
     }
 
-    /// Returns the noted pieces with the first unread records from `next` on and before `until`.
+    /// Returns the noted segments with the first unread records from `next` on and before `until`.
     pub(super) fn next_unread(&self, next: Option<u64>, until: u64) -> Option<Noted> {
         let next = next.unwrap_or_default();
         let mut left = self.incomplete.iter().filter(|noted| noted.day.last.sequence >= next);
         let first = left.clone().next().filter(|noted| noted.day.first.max(next) < until)?.day.first.max(next);
 
-        // A later note of the same pieces replaces an earlier one.
+        // A later note of the same segments replaces an earlier one.
         left.rfind(|noted| noted.day.first <= first).cloned()
     }
 

@@ -1,14 +1,14 @@
 //! Flaws of a log and their positions.
 
-use crate::{CheckpointFault, Day, Piece, RecordHash};
+use crate::{CheckpointFault, Day, RecordHash, Segment};
 use kms_types::RegionName;
 use std::fmt;
 
 /// One flaw and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The piece of the file; `None` if it is not in a file.
-    pub piece: Option<Piece>,
+    /// The segment of the file; `None` if it is not in a file.
+    pub segment: Option<Segment>,
     /// Line in the file, from one.
     pub line: Option<u64>,
     /// Sequence number of the record at this position in the chain, if known.
@@ -78,7 +78,7 @@ pub enum Flaw {
         /// Their number.
         findings: u64,
     },
-    /// The record differs from the one in a signed note: the pieces were rewritten after their removal.
+    /// The record differs from the one in a signed note: the segments were rewritten after their removal.
     #[error("differs from the record in the signed note, which has the hash {signed}")]
     NotAsNoted {
         /// The signed hash.
@@ -98,13 +98,13 @@ pub enum Flaw {
         /// The last one.
         to: u64,
     },
-    /// Another file than a piece is damaged or wrong.
+    /// Another file than a segment is damaged or wrong.
     #[error("{0}")]
     File(String),
     /// A note of archived days was not signed by the Region.
     #[error("of the notes on archived days is not signed by the Region")]
     ArchiveNote,
-    /// The summary of the piece is not that of its records, so searches may miss some.
+    /// The summary of the segment is not that of its records, so searches may miss some.
     #[error("the summary does not match the records; delete its file, and it is built again")]
     Summary,
     /// The record with this sequence number differs from the known one: the log was rewritten.
@@ -134,15 +134,15 @@ impl Finding {
     /// Returns the day of the file; `None` if the flaw is not in a file.
     #[must_use]
     pub fn day(&self) -> Option<Day> {
-        self.piece.map(|piece| piece.day)
+        self.segment.map(|segment| segment.day)
     }
 }
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.piece, self.line) {
-            (Some(piece), Some(line)) => write!(f, "{piece} line {line}: ")?,
-            (Some(piece), None) => write!(f, "{piece}: ")?,
+        match (self.segment, self.line) {
+            (Some(segment), Some(line)) => write!(f, "{segment} line {line}: ")?,
+            (Some(segment), None) => write!(f, "{segment}: ")?,
             (None, _) => {}
         }
         match self.sequence {

@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn a_sequence_number_can_be_removed_from_the_middle_of_a_range() {
-        let place = Place { piece: Day::of(Timestamp::default()).into(), line: 1 };
+        let place = Place { segment: Day::of(Timestamp::default()).into(), line: 1 };
         let mut missing = Missing::default();
         assert_eq!(missing.add(place, 3, 6), None);
         assert_eq!(missing.add(place, 9, 9), None);
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn ranges_beyond_the_limit_are_returned() {
-        let place = Place { piece: Day::of(Timestamp::default()).into(), line: 1 };
+        let place = Place { segment: Day::of(Timestamp::default()).into(), line: 1 };
         let mut missing = Missing::default();
         for at in 0..u64::try_from(RANGES_MAX).unwrap() {
             assert_eq!(missing.add(place, 2 * at, 2 * at), None);

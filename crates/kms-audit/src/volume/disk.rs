@@ -56,7 +56,7 @@ impl Volume for DiskVolume {
         let before = modified()?;
         let mut names = self.list()?;
 
-        // A listing can miss both names of a piece that is compressed meanwhile. The next listing has the new one.
+        // A listing can miss both names of a segment that is compressed meanwhile. The next listing has the new one.
         if modified()? != before {
             names.extend(self.list()?);
             names.sort_unstable();

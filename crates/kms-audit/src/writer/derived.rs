@@ -1,16 +1,16 @@
-//! What follows from the fields of durable records: the summary of the open piece, and the counts of requests.
+//! What follows from the fields of durable records: the summary of the open segment, and the counts of requests.
 
 use super::shared::Shared;
 use crate::fields::Fields;
 use crate::summary::{Summariser, Version};
-use crate::{Cursor, Head, Piece, Record};
+use crate::{Cursor, Head, Record, Segment};
 use std::borrow::Cow;
 use std::sync::Arc;
 
 #[derive(Debug)]
 pub(super) struct Derived {
     shared: Arc<Shared>,
-    /// `None` unless it has every line of the open piece. A piece that a restart continues is parsed when it closes.
+    /// `None` unless it has every line of the open segment. A segment that a restart continues is parsed when it closes.
     summary: Option<Summariser<Vec<u8>>>,
 }
 
@@ -19,7 +19,7 @@ impl Derived {
         Self { shared, summary: None }
     }
 
-    /// Adds records with their lines. They follow the first `length_before` bytes of their piece, and the log ends at `end`.
+    /// Adds records with their lines. They follow the first `length_before` bytes of their segment, and the log ends at `end`.
     pub(super) fn add<'a>(
         &mut self,
         lines: impl Iterator<Item = (&'a Record, &'a [u8])>,
@@ -29,7 +29,7 @@ impl Derived {
         if length_before == 0 {
             self.summary = Some(Summariser::new(Vec::new(), Version::Present));
         }
-        self.summary.take_if(|summary| summary.piece_length() != length_before);
+        self.summary.take_if(|summary| summary.segment_length() != length_before);
 
         let mut requests = self.shared.recent_requests();
         for (record, line) in lines {
@@ -42,11 +42,11 @@ impl Derived {
         requests.end_at(end);
     }
 
-    /// Hands the summary of a piece to the thread that stores it.
-    pub(super) fn close(&mut self, piece: Piece, piece_length: u64, last: Head) {
-        let complete = self.summary.take().filter(|summary| summary.piece_length() == piece_length);
+    /// Hands the summary of a segment to the thread that stores it.
+    pub(super) fn close(&mut self, segment: Segment, segment_length: u64, last: Head) {
+        let complete = self.summary.take().filter(|summary| summary.segment_length() == segment_length);
         if let Some(Ok(summary)) = complete.map(|summary| summary.close(last)) {
-            self.shared.closing.keep_summary(piece, summary);
+            self.shared.closing.keep_summary(segment, summary);
         }
     }
 }

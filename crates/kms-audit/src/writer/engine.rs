@@ -7,12 +7,14 @@ use super::derived::Derived;
 use super::head_note::{HeadFile, HeadNote, Unrecorded};
 use super::journal::Journal;
 use super::opening::Opened;
-use super::piece_file::{PieceFile, Taken};
 use super::reserve::Reserve;
+use super::segment_file::{SegmentFile, Taken};
 use super::trouble::{Trouble, TroubleKind};
 use super::{AuditError, Pending, Priority, Receipt, Shared, Unrecordable, WriterOptions, WriterPorts};
 use crate::log_files::length;
-use crate::{Chain, Cursor, Day, Gap, Head, LogEvent, Piece, Record, Retention, ServiceEvent, ServiceRecord, Started};
+use crate::{
+    Chain, Cursor, Day, Gap, Head, LogEvent, Record, Retention, Segment, ServiceEvent, ServiceRecord, Started,
+};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,13 +30,13 @@ pub(super) struct Engine {
     /// The last durable record.
     head: Head,
     /// The file that is being written; `None` before the first record.
-    file: Option<PieceFile>,
-    /// The piece before which no file is opened again.
-    piece: Piece,
-    /// The length at which the open piece is closed.
-    piece_bytes: u64,
+    file: Option<SegmentFile>,
+    /// The segment before which no file is opened again.
+    segment: Segment,
+    /// The length at which the open segment is closed.
+    segment_bytes: u64,
     /// What that length follows from.
-    fixed_piece_bytes: Option<u64>,
+    fixed_segment_bytes: Option<u64>,
     retention: Retention,
     /// Whether the file ends within a line, so that an end of line must precede the next record.
     missing_line_end: bool,
@@ -67,9 +69,9 @@ impl Engine {
             chain: opened.chain,
             head: opened.head,
             file: opened.file,
-            piece: opened.piece,
-            piece_bytes: 0,
-            fixed_piece_bytes: options.piece_bytes,
+            segment: opened.segment,
+            segment_bytes: 0,
+            fixed_segment_bytes: options.segment_bytes,
             retention: options.retention,
             missing_line_end: opened.missing_line_end,
             head_file: Arc::new(Mutex::new(opened.head_file)),
@@ -85,7 +87,7 @@ impl Engine {
             buffer: Vec::new(),
         };
         engine.shared.recent_requests().end_at(engine.end());
-        engine.choose_piece_bytes();
+        engine.choose_segment_bytes();
         if let Err(error) = engine.catch_up() {
             engine.fail(&error);
         }
@@ -121,7 +123,7 @@ impl Engine {
         let mut day = None;
         let mut taken = VecDeque::new();
         while let Some(next) = waiting.front() {
-            let its_day = next.record.day().max(self.piece.day);
+            let its_day = next.record.day().max(self.segment.day);
             // A late record goes into the file of the record before it, so that the files have the order of the chain.
             let file_day = day.map_or(its_day, |day| its_day.max(day));
             if day.is_some_and(|day| day != file_day) || self.admits(next.priority).is_err() {
@@ -182,39 +184,39 @@ impl Engine {
         self.missing_line_end = false;
 
         let end = self.end();
-        let length_before = (end.offset - self.piece.start).saturating_sub(length(self.buffer.len()));
+        let length_before = (end.offset - self.segment.start).saturating_sub(length(self.buffer.len()));
         let lines = lines.into_iter().map(|(record, line)| (record, self.buffer.get(line).unwrap_or_default()));
         self.derived.add(lines, length_before, end);
 
         // After an error the next record tries again.
-        self.report_open_piece().unwrap_or_default();
+        self.report_open_segment().unwrap_or_default();
         Ok(heads)
     }
 
-    /// Lets the earlier pieces count as closed. The head file must name the open piece first: a start after a crash reads
+    /// Lets the earlier segments count as closed. The head file must name the open segment first: a start after a crash reads
     /// the file that it names, so that file must not be moved yet.
-    fn report_open_piece(&mut self) -> io::Result<()> {
-        if self.shared.closing.open_piece() != Some(self.piece) {
+    fn report_open_segment(&mut self) -> io::Result<()> {
+        if self.shared.closing.open_segment() != Some(self.segment) {
             self.note(false)?;
-            self.shared.closing.opened(self.piece);
+            self.shared.closing.opened(self.segment);
         }
         Ok(())
     }
 
-    /// Closes the open piece now, unless it is empty. This needs no space, so it works on a full disk.
-    pub(super) fn close_piece(&mut self) -> io::Result<()> {
+    /// Closes the open segment now, unless it is empty. This needs no space, so it works on a full disk.
+    pub(super) fn close_segment(&mut self) -> io::Result<()> {
         // After an error the next file may exist, so no further record must go into this one.
-        self.piece_bytes = 0;
-        let closed = self.open(self.piece.day).and_then(|()| self.report_open_piece());
+        self.segment_bytes = 0;
+        let closed = self.open(self.segment.day).and_then(|()| self.report_open_segment());
         if let Err(error) = &closed {
             self.fail(error);
         }
         closed
     }
 
-    /// Opens the piece for the next records of a day, unless it is open. The previous file is complete and synced then.
+    /// Opens the segment for the next records of a day, unless it is open. The previous file is complete and synced then.
     fn open(&mut self, day: Day) -> io::Result<()> {
-        if self.file.as_ref().is_some_and(|file| file.piece().day == day && !self.is_complete(file)) {
+        if self.file.as_ref().is_some_and(|file| file.segment().day == day && !self.is_complete(file)) {
             return Ok(());
         }
         self.replace_if_taken()?;
@@ -223,26 +225,26 @@ impl Engine {
             before.settle(&mut self.journal)?;
         }
 
-        let next = self.file.as_ref().map_or(self.piece, PieceFile::next_piece).max(day.into());
-        let opened = PieceFile::open(&*self.ports.volume, self.chain.log(), next, 0, Vec::new())?;
+        let next = self.file.as_ref().map_or(self.segment, SegmentFile::next_segment).max(day.into());
+        let opened = SegmentFile::open(&*self.ports.volume, self.chain.log(), next, 0, Vec::new())?;
         if let Some(closed) = self.file.replace(opened) {
-            self.derived.close(closed.piece(), closed.end(), self.head);
+            self.derived.close(closed.segment(), closed.end(), self.head);
         }
         self.journal.reconsider();
-        self.piece = next;
-        self.choose_piece_bytes();
+        self.segment = next;
+        self.choose_segment_bytes();
         Ok(())
     }
 
-    /// Returns whether the next record of the same day begins another piece.
-    fn is_complete(&self, file: &PieceFile) -> bool {
-        file.end() >= self.piece_bytes.max(1) && !self.missing_line_end
+    /// Returns whether the next record of the same day begins another segment.
+    fn is_complete(&self, file: &SegmentFile) -> bool {
+        file.end() >= self.segment_bytes.max(1) && !self.missing_line_end
     }
 
-    fn choose_piece_bytes(&mut self) {
-        // A disk that cannot report its space gets the shortest pieces.
-        let by_space = || self.retention.piece_bytes(self.ports.volume.free().unwrap_or_default());
-        self.piece_bytes = self.fixed_piece_bytes.unwrap_or_else(by_space);
+    fn choose_segment_bytes(&mut self) {
+        // A disk that cannot report its space gets the shortest segments.
+        let by_space = || self.retention.segment_bytes(self.ports.volume.free().unwrap_or_default());
+        self.segment_bytes = self.fixed_segment_bytes.unwrap_or_else(by_space);
     }
 
     /// Continues in a new file if another program has deleted, renamed or truncated the present one.
@@ -251,10 +253,10 @@ impl Engine {
         if !file.is_taken()? {
             return Ok(());
         }
-        let (volume, last, day) = (&*self.ports.volume, self.head.sequence, file.piece().day);
+        let (volume, last, day) = (&*self.ports.volume, self.head.sequence, file.segment().day);
         self.head_file.lock().unwrap_or_else(PoisonError::into_inner).keep_name(volume)?;
         let is_whole = file.replace(volume, self.chain.log(), last)?;
-        self.piece = file.piece();
+        self.segment = file.segment();
         // The journal may have been removed too, and the new file has its records.
         self.journal.release();
         self.journal.reconsider();
@@ -337,7 +339,7 @@ impl Engine {
     /// Returns whether nothing is left to do until the next record.
     pub(super) fn is_settled(&self) -> bool {
         let is_noted =
-            self.noted == Some(self.position(false)) && !self.file.as_ref().is_some_and(PieceFile::is_syncing);
+            self.noted == Some(self.position(false)) && !self.file.as_ref().is_some_and(SegmentFile::is_syncing);
         self.trouble.is_none() && self.unrecorded.is_none() && is_noted
     }
 
@@ -348,7 +350,7 @@ impl Engine {
         }
         if self.trouble.is_none() {
             let stopped = self.own_record(ServiceEvent::Log(LogEvent::Stopped));
-            match self.append(stopped.day().max(self.piece.day), [&stopped]) {
+            match self.append(stopped.day().max(self.segment.day), [&stopped]) {
                 Ok(_) => self.note(true).unwrap_or_else(|error| self.fail(&error)),
                 Err(error) => self.fail(&error),
             }
@@ -431,7 +433,7 @@ impl Engine {
 
     fn append_own(&mut self, event: ServiceEvent<'_>) -> io::Result<()> {
         let record = self.own_record(event);
-        self.append(record.day().max(self.piece.day), [&record]).map(|_| self.shared.count_records(1))
+        self.append(record.day().max(self.segment.day), [&record]).map(|_| self.shared.count_records(1))
     }
 
     fn own_record(&self, event: ServiceEvent<'_>) -> Record {
@@ -465,7 +467,7 @@ impl Engine {
         }
     }
 
-    /// Stores the head in the head file, unless it is there already. The record is durable in the open piece by then.
+    /// Stores the head in the head file, unless it is there already. The record is durable in the open segment by then.
     fn note(&mut self, clean: bool) -> io::Result<()> {
         if let Some(file) = &mut self.file {
             file.settle(&mut self.journal)?;
@@ -480,7 +482,7 @@ impl Engine {
 
     /// Returns the position after the last durable record.
     fn end(&self) -> Cursor {
-        let next = self.file.as_ref().map_or(self.piece, PieceFile::next_piece);
+        let next = self.file.as_ref().map_or(self.segment, SegmentFile::next_segment);
         Cursor { day: next.day, offset: next.start }
     }
 
@@ -492,7 +494,7 @@ impl Engine {
 
     fn bytes_since_note(&self) -> u64 {
         let end = self.end();
-        let (day, offset) = self.noted.map_or((self.piece.day, self.piece.start), |note| (note.day, note.offset));
+        let (day, offset) = self.noted.map_or((self.segment.day, self.segment.start), |note| (note.day, note.offset));
         if end.day == day { end.offset.saturating_sub(offset) } else { u64::MAX }
     }
 

@@ -29,7 +29,7 @@ const END: &str = "\"}";
 pub(crate) struct HeadNote {
     /// The day that is being written.
     pub(crate) day: Day,
-    /// The length of all its pieces, in bytes.
+    /// The length of all its segments, in bytes.
     pub(crate) offset: u64,
     /// The last durable record.
     pub(crate) head: Head,

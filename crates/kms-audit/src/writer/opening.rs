@@ -2,12 +2,12 @@
 //! fault is damage: the log stays closed unless an operator accepts it.
 
 use super::head_note::{HeadFile, HeadNote, Unrecorded};
-use super::piece_file::PieceFile;
+use super::segment_file::SegmentFile;
 use super::{Damage, OpenError, WriterOptions, WriterPorts};
 use crate::chain::SealedLine;
 use crate::log_files::{LineKind, LogFiles, journal};
 use crate::record::RECORD_BYTES_MAX;
-use crate::{Chain, Cursor, Day, Head, LogName, Piece, Started, Volume};
+use crate::{Chain, Cursor, Day, Head, LogName, Segment, Started, Volume};
 use std::io;
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ pub(super) struct Opened {
     pub(super) chain: Chain,
     /// The last record.
     pub(super) head: Head,
-    pub(super) file: Option<PieceFile>,
-    /// The piece that gets the next record of its day.
-    pub(super) piece: Piece,
+    pub(super) file: Option<SegmentFile>,
+    /// The segment that gets the next record of its day.
+    pub(super) segment: Segment,
     pub(super) missing_line_end: bool,
     pub(super) head_file: HeadFile,
     pub(super) unrecorded: Option<Unrecorded>,
@@ -28,7 +28,7 @@ pub(super) struct Opened {
 /// The end of a log.
 struct End {
     head: Head,
-    piece: Piece,
+    segment: Segment,
     /// Offset in the day.
     offset: u64,
     /// Records after `offset` that only the journal has.
@@ -38,8 +38,8 @@ struct End {
 }
 
 impl End {
-    const fn new(head: Head, piece: Piece, offset: u64) -> Self {
-        Self { head, piece, offset, journaled: Vec::new(), dropped_bytes: 0, missing_line_end: false }
+    const fn new(head: Head, segment: Segment, offset: u64) -> Self {
+        Self { head, segment, offset, journaled: Vec::new(), dropped_bytes: 0, missing_line_end: false }
     }
 }
 
@@ -62,11 +62,11 @@ pub(super) fn open(ports: &WriterPorts, log: &LogName, options: &WriterOptions) 
             (end, Some(sequence))
         }
     };
-    // A compressed piece is never written to. It is the last one only if an attacker removed later files.
-    let is_closed = scan.is_compressed(end.piece);
-    let piece = if is_closed { end.piece.day.next().into() } else { end.piece };
-    let file = if !is_closed && (files.is_plain(piece) || !end.journaled.is_empty()) {
-        let file = PieceFile::open(&*ports.volume, log, piece, end.offset - piece.start, end.journaled);
+    // A compressed segment is never written to. It is the last one only if an attacker removed later files.
+    let is_closed = scan.is_compressed(end.segment);
+    let segment = if is_closed { end.segment.day.next().into() } else { end.segment };
+    let file = if !is_closed && (files.is_plain(segment) || !end.journaled.is_empty()) {
+        let file = SegmentFile::open(&*ports.volume, log, segment, end.offset - segment.start, end.journaled);
         Some(file.map_err(OpenError::io("open the file of the audit log"))?)
     } else {
         None
@@ -79,7 +79,7 @@ pub(super) fn open(ports: &WriterPorts, log: &LogName, options: &WriterOptions) 
     Ok(Opened {
         head: end.head,
         file,
-        piece,
+        segment,
         missing_line_end: end.missing_line_end,
         head_file,
         unrecorded: note.and_then(|note| note.unrecorded),
@@ -120,23 +120,23 @@ impl Scan<'_> {
         Ok(self.check_known(end))
     }
 
-    /// Returns the piece that the head file names.
-    fn piece_of(&self, note: &HeadNote) -> Piece {
-        self.files.piece_at(Cursor { day: note.day, offset: note.offset }).unwrap_or(note.day.into())
+    /// Returns the segment that the head file names.
+    fn segment_of(&self, note: &HeadNote) -> Segment {
+        self.files.segment_at(Cursor { day: note.day, offset: note.offset }).unwrap_or(note.day.into())
     }
 
     /// Returns whether the stored head is the last record before the stored offset.
     fn is_at_its_place(&self, note: &HeadNote) -> io::Result<bool> {
-        let piece = self.piece_of(note);
-        // The pieces before it may have been archived.
-        if note.offset == piece.start {
+        let segment = self.segment_of(note);
+        // The segments before it may have been archived.
+        if note.offset == segment.start {
             return Ok(true);
         }
-        if self.end_of(piece)? < note.offset {
+        if self.end_of(segment)? < note.offset {
             return Ok(false);
         }
-        let mut content = self.files.open(piece)?;
-        let window = (note.offset - piece.start).min(u64::try_from(RECORD_BYTES_MAX).unwrap_or(u64::MAX));
+        let mut content = self.files.open(segment)?;
+        let window = (note.offset - segment.start).min(u64::try_from(RECORD_BYTES_MAX).unwrap_or(u64::MAX));
         let mut bytes = vec![0; usize::try_from(window).unwrap_or(RECORD_BYTES_MAX)];
         content.read_at(&mut bytes, note.offset - window)?;
         let Some(lines) = bytes.strip_suffix(b"\n") else { return Ok(false) };
@@ -150,20 +150,20 @@ impl Scan<'_> {
 
     /// Follows the chain from the stored head to its end.
     fn follow(&self, note: &HeadNote) -> io::Result<Result<End, Damage>> {
-        let first = self.piece_of(note);
+        let first = self.segment_of(note);
         let mut end = End::new(note.head, first, note.offset);
         let last = self.last_with_content()?;
-        for piece in self.files.pieces().iter().copied().filter(|piece| *piece >= first) {
-            end.piece = piece;
-            end.offset = if piece == first { note.offset } else { piece.start };
-            let mut lines = self.files.lines(piece, end.offset)?;
+        for segment in self.files.segments().iter().copied().filter(|segment| *segment >= first) {
+            end.segment = segment;
+            end.offset = if segment == first { note.offset } else { segment.start };
+            let mut lines = self.files.lines(segment, end.offset)?;
             while let Some(line) = lines.next_line()? {
                 let read = SealedLine::parse(line.bytes).filter(|_| line.kind == LineKind::Whole);
                 let Some(head) = read.and_then(|read| self.continued(&end, &read)) else {
-                    if last.is_some_and(|last| last > piece) || self.is_compressed(piece) {
+                    if last.is_some_and(|last| last > segment) || self.is_compressed(segment) {
                         return Ok(Err(Damage::Broken { last: end.head.sequence }));
                     }
-                    end.dropped_bytes = self.end_of(piece)? - end.offset;
+                    end.dropped_bytes = self.end_of(segment)? - end.offset;
                     return Ok(Ok(end));
                 };
                 if let Some(damage) = self.contradiction(&head) {
@@ -198,7 +198,7 @@ impl Scan<'_> {
     fn continued(&self, end: &End, line: &SealedLine<'_>) -> Option<Head> {
         let follows = line.previous == end.head.hash
             && Some(line.sequence) == end.head.sequence.checked_add(1)
-            && line.day == end.piece.day
+            && line.day == end.segment.day
             && self.chain.hash_of(line) == line.hash;
         follows.then_some(Head { sequence: line.sequence, hash: line.hash })
     }
@@ -230,12 +230,12 @@ impl Scan<'_> {
             }
         }
         let last = self.last_with_content()?;
-        let piece = self.files.pieces().last().copied().unwrap_or(today.into());
+        let segment = self.files.segments().last().copied().unwrap_or(today.into());
         let (mut missing_line_end, mut last_sequence) = (false, 0);
         if let Some(last) = last {
             let mut lines = self.files.lines(last, last.start)?;
             while let Some(line) = lines.next_line()? {
-                missing_line_end = last == piece && line.kind == LineKind::Unfinished;
+                missing_line_end = last == segment && line.kind == LineKind::Unfinished;
                 let read = SealedLine::parse(line.bytes).filter(|read| self.chain.hash_of(read) == read.hash);
                 last_sequence = read.map_or(last_sequence, |read| last_sequence.max(read.sequence));
                 if let Some(read) = read.filter(|read| read.sequence > head.sequence) {
@@ -243,8 +243,8 @@ impl Scan<'_> {
                 }
             }
         }
-        let mut end = End { missing_line_end, ..End::new(head, piece, self.end_of(piece)?) };
-        if !self.is_compressed(piece) {
+        let mut end = End { missing_line_end, ..End::new(head, segment, self.end_of(segment)?) };
+        if !self.is_compressed(segment) {
             self.keep_journaled(&mut end, last_sequence)?;
         }
         Ok(end)
@@ -254,7 +254,7 @@ impl Scan<'_> {
     /// overwrite them.
     fn keep_journaled(&self, end: &mut End, mut last_sequence: u64) -> io::Result<()> {
         journal::read(self.volume, self.chain.log(), |line, sealed| {
-            if sealed.day == end.piece.day && sealed.sequence > last_sequence {
+            if sealed.day == end.segment.day && sealed.sequence > last_sequence {
                 last_sequence = sealed.sequence;
                 if std::mem::take(&mut end.missing_line_end) {
                     end.journaled.push(b'\n');
@@ -269,21 +269,21 @@ impl Scan<'_> {
         })
     }
 
-    fn last_with_content(&self) -> io::Result<Option<Piece>> {
-        for &piece in self.files.pieces().iter().rev() {
-            if self.end_of(piece)? > piece.start {
-                return Ok(Some(piece));
+    fn last_with_content(&self) -> io::Result<Option<Segment>> {
+        for &segment in self.files.segments().iter().rev() {
+            if self.end_of(segment)? > segment.start {
+                return Ok(Some(segment));
             }
         }
         Ok(None)
     }
 
-    /// Returns the offset after a piece; its start if it has no file.
-    fn end_of(&self, piece: Piece) -> io::Result<u64> {
-        if self.files.pieces().contains(&piece) { self.files.open(piece)?.end() } else { Ok(piece.start) }
+    /// Returns the offset after a segment; its start if it has no file.
+    fn end_of(&self, segment: Segment) -> io::Result<u64> {
+        if self.files.segments().contains(&segment) { self.files.open(segment)?.end() } else { Ok(segment.start) }
     }
 
-    fn is_compressed(&self, piece: Piece) -> bool {
-        self.files.pieces().contains(&piece) && !self.files.is_plain(piece)
+    fn is_compressed(&self, segment: Segment) -> bool {
+        self.files.segments().contains(&segment) && !self.files.is_plain(segment)
     }
 }

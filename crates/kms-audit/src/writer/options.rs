@@ -15,7 +15,7 @@ pub struct WriterPorts {
     pub clock: Arc<dyn Fn() -> Timestamp + Send + Sync>,
     /// Creates the IDs of the writer's own records.
     pub event_ids: Arc<dyn Fn() -> Uuid + Send + Sync>,
-    /// Signs gap records, and the notes of removed pieces.
+    /// Signs gap records, and the notes of removed segments.
     pub signer: Arc<dyn Signer>,
 }
 
@@ -50,13 +50,13 @@ pub struct WriterOptions {
     /// Records that are known to have existed, from checkpoints or the Region's own store. A log without one of them
     /// is damaged.
     pub known_heads: Vec<Head>,
-    /// Compresses closed pieces. Default `true`.
+    /// Compresses closed segments. Default `true`.
     pub compress_closed_days: bool,
     /// The limits for [`crate::AuditLog::remove_old`].
     pub retention: Retention,
-    /// The length at which a piece is closed, in bytes. Default: by
-    /// [`Retention::piece_bytes`].
-    pub piece_bytes: Option<u64>,
+    /// The length at which a segment is closed, in bytes. Default: by
+    /// [`Retention::segment_bytes`].
+    pub segment_bytes: Option<u64>,
     /// Continues a damaged log after the last known record, and records this in the log. Default `false`.
     pub danger_go_on_after_damage: bool,
 }
@@ -83,7 +83,7 @@ impl Default for WriterOptions {
             known_heads: Vec::new(),
             compress_closed_days: true,
             retention: Retention::default(),
-            piece_bytes: None,
+            segment_bytes: None,
             danger_go_on_after_damage: false,
         }
     }

@@ -1,10 +1,10 @@
-//! Archives or deletes the closed pieces of an open log: at an operator's request, or because they are old.
+//! Archives or deletes the closed segments of an open log: at an operator's request, or because they are old.
 
-use super::turns::{Requester, Turn, lock};
+use super::removal_lock::{RemovalGuard, Requester, lock};
 use super::{AuditLog, Message};
 use crate::archive::{Keeper, Move, keep_space_for_notes};
-use crate::compression::ClosedPiece;
-use crate::{ArchiveError, ArchiveNote, ArchivePlace, Day, Destination, LogFiles, Moved, Piece};
+use crate::compression::ClosedSegment;
+use crate::{ArchiveError, ArchiveNote, ArchivePlace, Day, Destination, LogFiles, Moved, Segment};
 use kms_types::Timestamp;
 use std::fmt;
 use std::io;
@@ -36,42 +36,42 @@ impl fmt::Debug for Archive<'_> {
 
 impl AuditLog {
     /// Moves the records before a day to another directory, and writes a signed note with their hashes beside the log.
-    /// The open piece is closed for that. Returns `None` when there are no such records. Copies
+    /// The open segment is closed for that. Returns `None` when there are no such records. Copies
     /// whole files, so it may take minutes.
     ///
     /// # Errors
     /// [`ArchiveError`]; no record is lost then, and the next call completes the move.
     pub fn archive(&self, archive: Archive<'_>) -> Result<Option<Moved>, ArchiveError> {
         let Archive { to, before, continues, copied } = archive;
-        let turn = self.turns.take(Requester::Operator, to.place, self.deadline)?;
+        let guard = self.removal_lock.take(Requester::Operator, to.place, self.deadline)?;
         let closing = &self.shared.closing;
         let today = Day::of((self.ports.clock)());
-        let is_due = |open: Piece| before > today || open.day < before || open.day > today;
-        if closing.open_piece().is_none_or(is_due) {
-            self.close_piece()?;
+        let is_due = |open: Segment| before > today || open.day < before || open.day > today;
+        if closing.open_segment().is_none_or(is_due) {
+            self.close_segment()?;
         }
 
-        let Some(open) = closing.open_piece() else { return Ok(None) };
-        let mut files = self.list()?.only(|piece| piece < open);
+        let Some(open) = closing.open_segment() else { return Ok(None) };
+        let mut files = self.list()?.only(|segment| segment < open);
         if before <= today {
-            let count = files.count_before(files.pieces(), before, today);
-            let kept = files.pieces().get(count.map_err(ArchiveError::failed("read a closed piece"))?).copied();
-            files = files.only(|piece| kept.is_none_or(|kept| piece < kept));
+            let count = files.count_before(files.segments(), before, today);
+            let kept = files.segments().get(count.map_err(ArchiveError::failed("read a closed segment"))?).copied();
+            files = files.only(|segment| kept.is_none_or(|kept| segment < kept));
         }
 
         let mut all: Option<Moved> = None;
-        while let Some(moved) = self.remove(&turn, files.pieces(), Destination::Archive(to), continues, copied)? {
-            let last = moved.signed.note.days.last().map(|day| day.last_piece());
-            files = files.only(|piece| Some(piece) > last);
+        while let Some(moved) = self.remove(&guard, files.segments(), Destination::Archive(to), continues, copied)? {
+            let last = moved.signed.note.days.last().map(|day| day.last_segment());
+            files = files.only(|segment| Some(segment) > last);
             all = Some(Moved { signed: moved.signed.clone(), ..all.unwrap_or(moved) });
-            if files.pieces().is_empty() {
+            if files.segments().is_empty() {
                 break;
             }
         }
         Ok(all)
     }
 
-    /// Removes some of the closed pieces that are beyond the limits of the options at the time `now`. Call it again until
+    /// Removes some of the closed segments that are beyond the limits of the options at the time `now`. Call it again until
     /// it returns `None`.
     ///
     /// # Errors
@@ -87,11 +87,11 @@ impl AuditLog {
             Destination::Archive(archive) => archive.place,
             Destination::Expiry => "",
         };
-        let turn = self.turns.take(Requester::Retention, place, self.deadline)?;
-        let Some(open) = closing.open_piece() else { return Ok(None) };
+        let guard = self.removal_lock.take(Requester::Retention, place, self.deadline)?;
+        let Some(open) = closing.open_segment() else { return Ok(None) };
 
         let files = self.list()?;
-        let old = turn.remover().old_pieces(&files, open, self.retention, now);
+        let old = guard.remover().old_segments(&files, open, self.retention, now);
         let old = old.map_err(ArchiveError::failed("measure the audit log"))?;
         if old.is_empty() {
             return Ok(None);
@@ -99,18 +99,18 @@ impl AuditLog {
         if let Destination::Archive(archive) = destination {
             archive.check_mounted_after_loss(&files)?;
         }
-        self.remove(&turn, &old, destination, continues, &|_| ())
+        self.remove(&guard, &old, destination, continues, &|_| ())
     }
 
-    /// Closes the open piece if a clock that was ahead has named it after a day that has not come. Call this once a day:
-    /// no midnight closes such a piece, so its records would never become old.
+    /// Closes the open segment if a clock that was ahead has named it after a day that has not come. Call this once a day:
+    /// no midnight closes such a segment, so its records would never become old.
     ///
     /// # Errors
-    /// When the writer cannot close the piece.
-    pub fn close_misdated_piece(&self, today: Day) -> Result<(), ArchiveError> {
+    /// When the writer cannot close the segment.
+    pub fn close_misdated_segment(&self, today: Day) -> Result<(), ArchiveError> {
         let closing = &self.shared.closing;
-        let is_misdated = closing.open_piece().is_some_and(|open| open.day > today);
-        if is_misdated { self.close_piece() } else { Ok(()) }
+        let is_misdated = closing.open_segment().is_some_and(|open| open.day > today);
+        if is_misdated { self.close_segment() } else { Ok(()) }
     }
 
     /// Sets what every removal waits for. Only the first call has an effect.
@@ -118,10 +118,10 @@ impl AuditLog {
         self.before_removal.get_or_init(|| wait);
     }
 
-    /// Returns the piece that is being written; `None` before the first record.
+    /// Returns the segment that is being written; `None` before the first record.
     #[must_use]
-    pub fn open_piece(&self) -> Option<Piece> {
-        self.shared.closing.open_piece()
+    pub fn open_segment(&self) -> Option<Segment> {
+        self.shared.closing.open_segment()
     }
 
     /// Allocates the space that the note of the next removal needs, so that a removal works on a full disk.
@@ -129,31 +129,31 @@ impl AuditLog {
     /// # Errors
     /// Any error of the file system.
     pub fn keep_space_for_notes(&self) -> Result<(), ArchiveError> {
-        let _own_directory = lock(&self.turns.own_directory);
+        let _own_directory = lock(&self.removal_lock.own_directory);
         let kept = keep_space_for_notes(&*self.ports.volume, &self.log, Keeper::Region);
-        kept.map_err(ArchiveError::failed("allocate space for the notes of removed pieces"))
+        kept.map_err(ArchiveError::failed("allocate space for the notes of removed segments"))
     }
 
     fn remove(
         &self,
-        turn: &Turn<'_>,
-        pieces: &[Piece],
+        guard: &RemovalGuard<'_>,
+        segments: &[Segment],
         destination: Destination<'_>,
         continues: &dyn Fn() -> bool,
         copied: &dyn Fn(Day),
     ) -> Result<Option<Moved>, ArchiveError> {
-        let continues = &|| turn.continues() && continues();
-        let own_directory = &self.turns.own_directory;
+        let continues = &|| guard.continues() && continues();
+        let own_directory = &self.removal_lock.own_directory;
         let closing = &self.shared.closing;
-        let claim = |last: &Piece| closing.claim(*last, self.deadline).ok_or(ArchiveError::Busy);
-        let _claim = pieces.last().map(claim).transpose()?;
+        let claim = |last: &Segment| closing.claim(*last, self.deadline).ok_or(ArchiveError::Busy);
+        let _claim = segments.last().map(claim).transpose()?;
         let files = self.list()?;
 
         if self.compresses && matches!(destination, Destination::Archive(_)) {
             let _own_directory = lock(own_directory);
-            for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
-                if let Err(error) = (ClosedPiece { files: &files, piece, written: None, continues }).compress() {
-                    tracing::info!(%piece, %error, "a piece of the audit log is archived without compression");
+            for &segment in segments.iter().filter(|segment| files.is_plain(**segment)) {
+                if let Err(error) = (ClosedSegment { files: &files, segment, written: None, continues }).compress() {
+                    tracing::info!(%segment, %error, "a segment of the audit log is archived without compression");
                 }
             }
         }
@@ -166,17 +166,17 @@ impl AuditLog {
         };
         let draw = &*self.ports.event_ids;
         let job = Move { files: &files, destination, sign: &sign, continues, copied, draw, own_directory };
-        turn.remover().remove(job, pieces)
+        guard.remover().remove(job, segments)
     }
 
-    /// Has the writer close the open piece, and waits for that.
-    fn close_piece(&self) -> Result<(), ArchiveError> {
+    /// Has the writer close the open segment, and waits for that.
+    fn close_segment(&self) -> Result<(), ArchiveError> {
         let (done, outcome) = sync_channel(1);
-        self.queue.try_send(Message::ClosePiece(done)).map_err(|_full| ArchiveError::Busy)?;
+        self.queue.try_send(Message::CloseSegment(done)).map_err(|_full| ArchiveError::Busy)?;
         self.writer.unpark();
 
         let closed = outcome.recv_timeout(self.deadline).unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into()));
-        closed.map_err(ArchiveError::failed("close the open piece of the audit log"))
+        closed.map_err(ArchiveError::failed("close the open segment of the audit log"))
     }
 
     fn list(&self) -> Result<LogFiles, ArchiveError> {

@@ -1,7 +1,7 @@
 //! The state that the writer's thread shares with its callers: one atomic byte that every request reads, and a detailed
 //! status.
 
-use super::closed_pieces::Closing;
+use super::closed_segments::Closing;
 use super::gathering::Gathering;
 use super::head_note::Unrecorded;
 use super::trouble::{Trouble, TroubleKind};

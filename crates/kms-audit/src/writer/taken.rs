@@ -1,7 +1,8 @@
 //! Replaces the day's file after another program has deleted, renamed or truncated it, as logrotate does.
 //!
 //! The writer still has the file open, so after a deletion or a renaming it can write the records again. If some are
-//! lost, the later ones keep their offsets in a new piece: readers see a gap only where the names and lengths of pieces show it.
+//! lost, the later ones keep their offsets in a new segment: readers see a gap only where the names and lengths of
+//! segments show it.
 
 use crate::compression::{PART_SUFFIX, write_durably};
 use crate::{Volume, VolumeFile};

@@ -211,7 +211,7 @@ impl Node {
     /// Returns every record in the log, by the order of files and lines.
     pub(crate) fn events(&self) -> Vec<Event> {
         let files = self.files();
-        let contents = files.pieces().iter().map(|piece| self.volume.read(&files.name(*piece)).unwrap());
+        let contents = files.segments().iter().map(|segment| self.volume.read(&files.name(*segment)).unwrap());
         let text = String::from_utf8(contents.collect::<Vec<_>>().concat()).unwrap();
         text.lines().map(|line| Event::parse(line).unwrap()).collect()
     }

@@ -2,7 +2,7 @@
 
 use crate::archiving::{PLACE, day, tree};
 use crate::fixture::{Node, RealKey, log};
-use crate::pieces::{append_all, found, node, wait_until_closed};
+use crate::segments::{append_all, found, node, wait_until_closed};
 use kms_audit::{
     Archive, ArchiveError, ArchivePlace, AuditLog, BreakReason, Catalogue, Check, CheckpointCopy, Days, DeclaredBreak,
     Destination, Entry, Filter, Finding, Flaw, Folder, MemoryVolume, PowerCut, RecordGap, Retention, Tree, Volume as _,
@@ -78,16 +78,16 @@ fn work(node: &Node, numbers: std::ops::Range<u64>, archive: &MemoryVolume) -> V
 }
 
 #[test]
-fn an_archive_alone_is_read_and_verified_and_a_missing_piece_is_a_finding() {
+fn an_archive_alone_is_read_and_verified_and_a_missing_segment_is_a_finding() {
     let (node, archive) = (signing_node(), MemoryVolume::new());
     let lines = [work(&node, 0..18, &archive), work(&node, 18..36, &archive)].concat();
     let alone = |archive: &MemoryVolume| catalogue(None, &[tree(archive)]);
     assert_eq!(read(&alone(&archive)), (lines, Vec::new()));
     assert_eq!(findings(&alone(&archive), Days::default()), []);
 
-    let pieces: Vec<String> = paths(&archive).into_iter().filter(|path| path.ends_with(".zst")).collect();
-    assert!(pieces.len() > 10, "{pieces:?}");
-    for path in pieces {
+    let segments: Vec<String> = paths(&archive).into_iter().filter(|path| path.ends_with(".zst")).collect();
+    assert!(segments.len() > 10, "{segments:?}");
+    for path in segments {
         let copy = archive.after_kill();
         copy.remove(&path).unwrap();
         assert_ne!(findings(&alone(&copy), Days::default()), [], "{path}");
@@ -103,8 +103,8 @@ fn an_archive_alone_is_read_and_verified_and_a_missing_piece_is_a_finding() {
 fn a_compressed_file_is_checked_although_a_plain_one_lies_beside_it() {
     let (node, archive) = (signing_node(), MemoryVolume::new());
     work(&node, 0..5, &archive);
-    let mut pieces = paths(&archive).into_iter().filter(|path| path.ends_with(".zst"));
-    let [first, second] = [(); 2].map(|()| pieces.next().unwrap());
+    let mut segments = paths(&archive).into_iter().filter(|path| path.ends_with(".zst"));
+    let [first, second] = [(); 2].map(|()| segments.next().unwrap());
     let plain = zstd::decode_all(archive.read(&first).unwrap().as_slice()).unwrap();
     archive.put(first.trim_end_matches(".zst"), &plain);
     assert_eq!(findings(&catalogue(None, &[tree(&archive)]), Days::default()), []);
@@ -118,7 +118,7 @@ fn a_compressed_file_is_checked_although_a_plain_one_lies_beside_it() {
 }
 
 #[test]
-fn summaries_show_that_the_newest_pieces_were_deleted_with_their_notes() {
+fn summaries_show_that_the_newest_segments_were_deleted_with_their_notes() {
     let (node, archive) = (signing_node(), MemoryVolume::new());
     work(&node, 0..5, &archive);
     work(&node, 5..9, &archive);
@@ -167,7 +167,7 @@ fn a_snapshot_and_a_new_disk_replace_no_file_and_each_record_is_read_once() {
 }
 
 #[test]
-fn after_a_snapshot_a_damaged_piece_is_named_and_hides_no_record_of_another_one() {
+fn after_a_snapshot_a_damaged_segment_is_named_and_hides_no_record_of_another_one() {
     let (node, archive) = (signing_node(), MemoryVolume::new());
     work(&node, 0..4, &archive);
     let snapshot = node.on(node.volume.after_kill());

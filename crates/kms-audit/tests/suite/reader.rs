@@ -3,9 +3,9 @@
 use crate::archiving::tree;
 use crate::fixture::{Node, log};
 use crate::layout::{archive_all, catalogue, findings, read, signing_node};
-use crate::pieces::{append_all, found, wait_until_closed};
+use crate::segments::{append_all, found, wait_until_closed};
 use kms_audit::{
-    Days, DiskVolume, Entry, Event, Filter, GapCause, LogFiles, MemoryVolume, MirrorDirectory, Piece, Search, Tree,
+    Days, DiskVolume, Entry, Event, Filter, GapCause, LogFiles, MemoryVolume, MirrorDirectory, Search, Segment, Tree,
 };
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -31,7 +31,7 @@ struct Split {
     whole: BTreeMap<u64, String>,
 }
 
-/// A piece in one folder.
+/// A segment in one folder.
 struct Stored {
     folder: Arc<dyn Tree>,
     name: String,
@@ -89,8 +89,8 @@ impl Split {
         self.archives.iter().map(tree).chain([mirror]).collect()
     }
 
-    /// Lists every piece that has records, without the reader.
-    fn pieces(&self) -> Vec<Stored> {
+    /// Lists every segment that has records, without the reader.
+    fn segments(&self) -> Vec<Stored> {
         let mut folders = vec![tree(&self.node.volume)];
         for root in self.roots() {
             let of_region = root.folder("eu-west-1");
@@ -98,21 +98,21 @@ impl Split {
             folders.extend(names.iter().map(|name| of_region.folder(name)));
         }
 
-        let mut pieces = Vec::new();
+        let mut segments = Vec::new();
         for folder in folders {
             let files = LogFiles::of(Arc::clone(&folder) as _, log()).unwrap();
-            pieces.extend(files.pieces().iter().map(|piece| Stored::of(&folder, &files, *piece)));
+            segments.extend(files.segments().iter().map(|segment| Stored::of(&folder, &files, *segment)));
         }
-        pieces.retain(|stored| !stored.records.is_empty());
-        pieces
+        segments.retain(|stored| !stored.records.is_empty());
+        segments
     }
 }
 
 impl Stored {
-    fn of(folder: &Arc<dyn Tree>, files: &LogFiles, piece: Piece) -> Self {
-        let search = Search::new(files.clone().only(|it| it == piece), Filter::default());
+    fn of(folder: &Arc<dyn Tree>, files: &LogFiles, segment: Segment) -> Self {
+        let search = Search::new(files.clone().only(|it| it == segment), Filter::default());
         let records = search.map(|found| found.unwrap().event.head.sequence).collect();
-        let plain = files.name(piece);
+        let plain = files.name(segment);
         let name = if folder.open(&plain).is_ok() { plain } else { plain + ".zst" };
         Self { folder: Arc::clone(folder), name, records }
     }
@@ -149,10 +149,10 @@ fn searches_and_tails_name_a_record_that_was_deleted_or_edited_to_miss_the_filte
 }
 
 #[test]
-fn a_log_without_pieces_lacks_only_the_records_that_its_mirror_lacks() {
+fn a_log_without_segments_lacks_only_the_records_that_its_mirror_lacks() {
     let split = Split::of(&[Round { records: 1, is_mirrored: true, archive: None, restarts: false }]);
-    let pieces = split.pieces();
-    let [own, mirrored] = pieces.as_slice() else { panic!("the log and its mirror have one piece each") };
+    let segments = split.segments();
+    let [own, mirrored] = segments.as_slice() else { panic!("the log and its mirror have one segment each") };
     own.folder.remove(&own.name).unwrap();
 
     let (lines, gaps) = read(&catalogue(Some(&split.node), &split.roots()));
@@ -175,8 +175,8 @@ proptest! {
         prop_assert_eq!(read(&sources()), (split.whole.values().cloned().collect(), Vec::new()));
         prop_assert_eq!(findings(&sources(), Days::default()), []);
 
-        let mut pieces = split.pieces();
-        let victim = pieces.remove(victim.index(pieces.len()));
+        let mut segments = split.segments();
+        let victim = segments.remove(victim.index(segments.len()));
         match change {
             Some((at, flip)) => victim.change(at, flip),
             None => victim.folder.remove(&victim.name).unwrap(),
@@ -190,7 +190,7 @@ proptest! {
         }
         for number in split.whole.keys() {
             let in_gaps = gaps.iter().filter(|gap| (gap.records.first..=gap.records.last).contains(number)).count();
-            let is_intact = pieces.iter().any(|piece| piece.records.contains(number));
+            let is_intact = segments.iter().any(|segment| segment.records.contains(number));
             let what = format!("record {number}, {}: {gaps:?}", victim.name);
             prop_assert_eq!(in_gaps, usize::from(!yielded.contains(number)), "{}", what);
             prop_assert!(yielded.contains(number) || !is_intact, "{what}");

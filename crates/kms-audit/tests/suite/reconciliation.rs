@@ -210,7 +210,7 @@ fn changes_without_records_and_records_without_changes_are_discrepancies() {
     cluster.facts.obligations.push(forgotten);
     let (event, index) = ("Decrypt".to_owned(), 6);
     let expected = [
-        Discrepancy::UnfoundedRecord { region: eu.clone(), sequence: 9, index, event },
+        Discrepancy::UnbootstrappedRecord { region: eu.clone(), sequence: 9, index, event },
         Discrepancy::UnrecordedChange { region: eu, index: 7, event: "RotateKey".to_owned() },
     ];
     assert_eq!(cluster.discrepancies(), expected);

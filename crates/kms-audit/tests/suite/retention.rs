@@ -1,8 +1,8 @@
-//! Pieces that are archived or expire while their day runs, on a Region and on a mirror.
+//! Segments that are archived or expire while their day runs, on a Region and on a mirror.
 
 use crate::archiving::{day, folder_in, notes, notes_in, place_of, tree, verified, with_archive};
 use crate::fixture::{DAY, DAY_ONE, Keys, Node, RealKey, decrypt, log, region, uuid};
-use crate::pieces::{append_all, found, node, wait_until_closed};
+use crate::segments::{append_all, found, node, wait_until_closed};
 use kms_audit::{
     Archive, ArchiveError, ArchiveNote, AuditError, AuditLog, Destination, Evidence, Flaw, LogFiles, MemoryVolume,
     MirrorDirectory, MirrorRetention, MirrorUpkeep, Moved, PowerCut, Priority, Report, Retention, SignedArchiveNote,
@@ -36,8 +36,8 @@ fn clean(node: &Node, files: &LogFiles) -> Report {
 }
 
 fn stored_bytes(node: &Node) -> u64 {
-    let pieces = node.volume.names().unwrap().into_iter().filter(|name| name.contains("-2026-"));
-    pieces.map(|name| node.volume.read(&name).unwrap().len() as u64).sum()
+    let segments = node.volume.names().unwrap().into_iter().filter(|name| name.contains("-2026-"));
+    segments.map(|name| node.volume.read(&name).unwrap().len() as u64).sum()
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn the_log_stays_within_its_limit_with_one_note_a_day_and_verifies_after_each_re
 
         let notes = notes(&node);
         assert!((3..=4).contains(&notes.len()), "{notes:?}");
-        assert!(notes[0].note.days[0].pieces.count > 3, "{notes:?}");
+        assert!(notes[0].note.days[0].segments.count > 3, "{notes:?}");
         assert_eq!(SignedArchiveNote::parse_line(&notes[0].to_line()).as_ref(), Some(&notes[0]));
 
         let has_expired = matches!(destination, Destination::Expiry);
@@ -81,12 +81,12 @@ fn nothing_is_removed_before_its_age() {
 }
 
 #[test]
-fn a_piece_that_disappears_without_a_note_stays_a_finding_after_its_neighbours_expire() {
+fn a_segment_that_disappears_without_a_note_stays_a_finding_after_its_neighbours_expire() {
     let node = bounded();
     let log = node.open();
     append_all(&node, &log, 0..36);
     wait_until_closed(&node);
-    node.volume.remove(&(node.files().name(node.files().pieces()[1]) + ".zst")).unwrap();
+    node.volume.remove(&(node.files().name(node.files().segments()[1]) + ".zst")).unwrap();
 
     remove_old(&node, &log, Destination::Expiry).unwrap();
     assert!(node.files().days()[0] > day(0));
@@ -98,7 +98,7 @@ fn a_piece_that_disappears_without_a_note_stays_a_finding_after_its_neighbours_e
 }
 
 #[test]
-fn the_other_pieces_of_a_day_are_read_when_the_archive_lacks_one() {
+fn the_other_segments_of_a_day_are_read_when_the_archive_lacks_one() {
     let node = node();
     let log = node.open();
     append_all(&node, &log, 0..24);
@@ -109,7 +109,7 @@ fn the_other_pieces_of_a_day_are_read_when_the_archive_lacks_one() {
     let files = with_archive(&node, &archive);
     let without = |index: usize| {
         let copy = archive.after_kill();
-        folder_in(&copy, &node).remove(&(files.name(files.pieces()[index]) + ".zst")).unwrap();
+        folder_in(&copy, &node).remove(&(files.name(files.segments()[index]) + ".zst")).unwrap();
         with_archive(&node, &copy)
     };
     let report = clean(&node, &without(0));
@@ -137,7 +137,7 @@ fn a_search_learns_whether_records_of_its_period_were_removed() {
 }
 
 #[test]
-fn pieces_that_expire_while_the_log_is_verified_are_no_finding() {
+fn segments_that_expire_while_the_log_is_verified_are_no_finding() {
     // The second round has a note from before the verification, which a later one includes.
     let node = bounded();
     let log = node.open();
@@ -147,7 +147,7 @@ fn pieces_that_expire_while_the_log_is_verified_are_no_finding() {
         let listed = node.files();
         let notes_before = notes(&node);
         remove_old(&node, &log, Destination::Expiry).unwrap();
-        assert!(node.files().pieces().len() < listed.pieces().len());
+        assert!(node.files().segments().len() < listed.segments().len());
 
         let report = verified(&node, &listed, &notes_before);
         assert!(report.is_clean(), "{:?}", report.findings);
@@ -156,10 +156,10 @@ fn pieces_that_expire_while_the_log_is_verified_are_no_finding() {
 }
 
 #[test]
-fn a_disk_without_any_free_space_is_freed_by_archiving_the_open_piece() {
+fn a_disk_without_any_free_space_is_freed_by_archiving_the_open_segment() {
     let mut node = node();
     node.options.journal_bytes = 0;
-    node.options.piece_bytes = Some(u64::MAX);
+    node.options.segment_bytes = Some(u64::MAX);
     node.options.interval = std::time::Duration::from_millis(5);
     let log = node.open();
     append_all(&node, &log, 0..11);
@@ -249,7 +249,7 @@ fn a_mirror_archives_old_days_with_a_note_that_explains_no_gap_in_the_region() {
     assert_eq!(upkeep.remove_old(&directory, old, &|| true).unwrap().len(), 1);
     assert_eq!(upkeep.remove_old(&directory, old, &|| true).unwrap(), []);
 
-    // The piece with the last record stays, so the mirror resumes in the same folder.
+    // The segment with the last record stays, so the mirror resumes in the same folder.
     directory.region(log().region(), Retention::default(), || uuid(7)).unwrap().add(&lines[30..], false).unwrap();
     let [copy] = MirrorDirectory::logs(root.path()).unwrap().try_into().unwrap();
     assert_eq!(copy.files.days(), [day(2)]);

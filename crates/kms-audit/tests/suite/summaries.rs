@@ -1,7 +1,7 @@
 //! Summaries: searches give the same answers with them and read less, and verification finds a wrong one.
 
 use crate::fixture::{DAY, DAY_ONE, Node, account, alice, append, decrypt, key_arn, region, uuid, wait_until};
-use crate::pieces::{append_all, found, wait_until_closed};
+use crate::segments::{append_all, found, wait_until_closed};
 use kms_audit::{
     ApiCall, AttributeKey, Elements, Filter, Flaw, Found, HistoryQuery, Identity, LookupAttribute, Member,
     MemoryVolume, Operation, Outcome, PageBounds, Priority, ReadLine, Record, RequestOrigin, Resource, Search,
@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;
 
 const RECORDS: u64 = 3_000;
-/// The numbers of the only records of a quiet account. They are in the second block of two pieces.
+/// The numbers of the only records of a quiet account. They are in the second block of two segments.
 const RARE: [u64; 2] = [1_000, 2_300];
 const RARE_KEY: &str = "1234abcd-12ab-34cd-56ef-1234567890ab";
 
@@ -57,11 +57,11 @@ fn call(number: u64) -> Record {
     call.record(&region("eu-west-1"))
 }
 
-/// Returns a log with two closed pieces of two blocks each, and an open one.
+/// Returns a log with two closed segments of two blocks each, and an open one.
 fn summarised() -> Node {
     static LOG: LazyLock<Node> = LazyLock::new(|| {
         let mut node = Node::new();
-        node.options.piece_bytes = Some(1_400_000);
+        node.options.segment_bytes = Some(1_400_000);
         node.options.compress_closed_days = true;
         let log = node.open();
         for number in 0..RECORDS {
@@ -70,7 +70,7 @@ fn summarised() -> Node {
         log.append(decrypt(RECORDS, time(RECORDS).millis()), Priority::Request).unwrap();
         wait_until_closed(&node);
         drop(log);
-        assert_eq!(node.files().pieces().len(), 3);
+        assert_eq!(node.files().segments().len(), 3);
         node
     });
     LOG.on(LOG.volume.after_kill())
@@ -86,7 +86,7 @@ fn without_summaries() -> Node {
     node
 }
 
-/// Returns a log whose closed pieces cannot be read in their first blocks, which have no rare record.
+/// Returns a log whose closed segments cannot be read in their first blocks, which have no rare record.
 fn with_damaged_first_blocks() -> Node {
     let node = summarised();
     for name in node.volume.names().unwrap().iter().filter(|name| name.ends_with(".zst")) {
@@ -178,8 +178,22 @@ fn a_search_stops_at_its_end_but_finds_records_after_a_clock_that_was_ahead() {
 }
 
 #[test]
+fn a_search_of_the_open_segment_finds_the_records_after_a_clock_was_set_back() {
+    const HOUR: u64 = 3_600_000;
+    let node = Node::new();
+    let log = node.open();
+    // The segment's first and last record are in order, and do not show the step.
+    for (number, hour) in [(0, 5), (1, 2), (2, 6)] {
+        append(&log, decrypt(number, DAY_ONE + hour * HOUR));
+    }
+
+    let [from, to] = [1, 3].map(|hour| Some(Timestamp::from_millis(DAY_ONE + hour * HOUR)));
+    assert_eq!(search(&node, &Filter { from, to, ..Filter::default() }).len(), 1);
+}
+
+#[test]
 fn a_wrong_or_damaged_summary_is_a_finding_and_a_deleted_one_is_built_again() {
-    let node = crate::pieces::node();
+    let node = crate::segments::node();
     let log = node.open();
     append_all(&node, &log, 12..36);
     wait_until_closed(&node);
@@ -187,7 +201,7 @@ fn a_wrong_or_damaged_summary_is_a_finding_and_a_deleted_one_is_built_again() {
     assert!(node.verify().is_clean());
     let names = summary_names(&node.volume).split_off(4);
     let [right, other] = [&names[2], &names[1]].map(|name| node.volume.read(name).unwrap());
-    assert_eq!(right[8..16], other[8..16], "both pieces have the same length");
+    assert_eq!(right[8..16], other[8..16], "both segments have the same length");
 
     let mut damaged = right.clone();
     damaged[right.len() - 10] ^= 1;
@@ -220,7 +234,7 @@ fn the_writer_builds_the_same_summaries_as_a_start_that_parses_the_files() {
 
 #[test]
 fn a_request_with_a_number_as_the_name_of_a_key_is_found_and_counted() {
-    let node = crate::pieces::node();
+    let node = crate::segments::node();
     let log = node.open();
     let arn = key_arn("eu-west-1");
     let members = [Member::KEY_ID, Member::SOURCE_KEY_ID, Member::DESTINATION_KEY_ID, Member::TARGET_KEY_ID];
@@ -258,15 +272,15 @@ fn a_request_with_a_number_as_the_name_of_a_key_is_found_and_counted() {
 }
 
 #[test]
-fn a_piece_that_was_rewritten_with_an_unbroken_chain_is_not_sealed() {
-    let (node, forger) = (crate::pieces::node(), crate::pieces::node());
+fn a_segment_that_was_rewritten_with_an_unbroken_chain_is_not_sealed() {
+    let (node, forger) = (crate::segments::node(), crate::segments::node());
     let (log, forged) = (node.open(), forger.open());
     append(&log, decrypt(1, DAY_ONE));
     append(&forged, decrypt(2, DAY_ONE));
-    let name = node.files().name(node.files().pieces()[0]);
+    let name = node.files().name(node.files().segments()[0]);
     node.volume.open_or_create(&name).unwrap().write_at(&forger.volume.read(&name).unwrap(), 0).unwrap();
 
-    // The thread takes the pieces in order, so it has seen the first one when the second one is compressed.
+    // The thread takes the segments in order, so it has seen the first one when the second one is compressed.
     append(&log, decrypt(3, DAY_ONE + DAY));
     append(&log, decrypt(4, DAY_ONE + 2 * DAY));
     let has_name = |suffix: &str| node.volume.names().unwrap().iter().any(|name| name.ends_with(suffix));
@@ -290,7 +304,7 @@ fn calls(node: &Node, from: Timestamp, tested: Option<&str>) -> (HashMap<ReadLin
         let groups = page.groups.into_iter().map(|group| (group.record, group.calls));
         for (line, calls) in groups.chain(page.found.into_iter().map(|found| (found.text, 1))) {
             let mut read = ReadLine::parse(&line).0;
-            if let ReadLine::Use(call) = &mut read {
+            if let ReadLine::KeyUse(call) = &mut read {
                 call.keep_context(|name| name == "tenant");
             }
             *counts.entry(read).or_default() += calls;

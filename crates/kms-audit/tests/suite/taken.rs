@@ -2,7 +2,7 @@
 
 use crate::fixture::{DAY_ONE, Node, append, decrypt, log, number, wait_until};
 use crate::layout::catalogue;
-use crate::pieces::wait_until_closed;
+use crate::segments::wait_until_closed;
 use kms_audit::{
     AuditLog, DiskVolume, Entry, Event, Filter, Follower, LogFiles, PageBounds, Search, Sequences, Volume as _,
     WriterPorts,
@@ -73,16 +73,16 @@ fn no_later_record_is_lost_the_fault_is_recorded_and_the_log_opens_again() {
 #[test]
 fn a_search_that_skips_blocks_names_the_records_that_a_truncation_has_removed() {
     for kept_records in [0, 1] {
-        let mut node = crate::pieces::node();
+        let mut node = crate::segments::node();
         node.options.journal_bytes = 0;
         let writer = node.open();
         let mut last = append(&writer, decrypt(0, DAY_ONE));
         let open_lines = || {
-            let name = node.files().name(*node.files().pieces().last().unwrap());
+            let name = node.files().name(*node.files().segments().last().unwrap());
             let text = String::from_utf8(node.volume.read(&name).unwrap_or_default()).unwrap();
             (name, text.split_inclusive('\n').map(str::len).collect::<Vec<_>>())
         };
-        while node.files().pieces().len() < 2 || open_lines().1.len() < 2 {
+        while node.files().segments().len() < 2 || open_lines().1.len() < 2 {
             last = append(&writer, decrypt(last.sequence, DAY_ONE));
         }
 
@@ -101,18 +101,18 @@ fn a_search_that_skips_blocks_names_the_records_that_a_truncation_has_removed() 
 }
 
 #[test]
-fn a_search_that_skips_blocks_names_the_records_that_a_stopped_log_has_lost_at_the_start_of_a_piece() {
-    let mut node = crate::pieces::node();
+fn a_search_that_skips_blocks_names_the_records_that_a_stopped_log_has_lost_at_the_start_of_a_segment() {
+    let mut node = crate::segments::node();
     node.options.journal_bytes = 0;
     let writer = node.open();
-    while node.files().pieces().len() < 3 {
+    while node.files().segments().len() < 3 {
         append(&writer, decrypt(0, DAY_ONE));
     }
     wait_until_closed(&node);
     drop(writer);
 
-    let piece = *node.files().pieces().last().unwrap();
-    let name = node.files().name(piece);
+    let segment = *node.files().segments().last().unwrap();
+    let name = node.files().name(segment);
     let text = String::from_utf8(node.volume.read(&name).unwrap()).unwrap();
     let lost: Vec<u64> = text.lines().map(|line| Event::parse(line).unwrap().head.sequence).collect();
     node.volume.put(&name, b"");
@@ -126,12 +126,12 @@ fn a_search_that_skips_blocks_names_the_records_that_a_stopped_log_has_lost_at_t
         history.read(&by_nobody, None).filter_map(gap_in).collect::<Vec<_>>()
     };
     let expected = [Sequences { first: lost[0], last: lost[lost.len() - 1] }];
-    assert_eq!(gaps(), expected, "while the piece is open");
+    assert_eq!(gaps(), expected, "while the segment is open");
 
     (100..110).for_each(|number| _ = append(&writer, decrypt(number, DAY_ONE)));
     let count = |suffix: &str| node.volume.names().unwrap().iter().filter(|name| name.ends_with(suffix)).count();
-    wait_until("the other closed pieces are compressed", || count(".jsonl") == 2);
-    assert!(node.volume.read(&name).is_some(), "the piece after the gap stays plain");
+    wait_until("the other closed segments are compressed", || count(".jsonl") == 2);
+    assert!(node.volume.read(&name).is_some(), "the segment after the gap stays plain");
     assert_eq!(gaps(), expected, "after it has closed");
 }
 

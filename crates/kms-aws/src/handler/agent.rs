@@ -12,10 +12,10 @@ use kms_types::{KmsOperation, RegionName};
 pub const FAILOVER_FROM: HeaderName = HeaderName::from_static("x-meridian-failover-from");
 /// Replaces [`FAILOVER_FROM`] in a request that only checks whether a failover would work.
 pub const FAILOVER_CHECK: HeaderName = HeaderName::from_static("x-meridian-failover-check");
-/// Has the [`kms_service::KeyRegions`] of such a request in its answer, with commas between them. A request for home asks
-/// for them with this header, whose value is home's name.
+/// Has the [`kms_service::KeyRegions`] of such a request in its answer, with commas between them. A request for the
+/// local Region asks for them with this header, whose value is the local Region's name.
 pub const KEY_REGIONS: HeaderName = HeaderName::from_static("x-meridian-key-regions");
-/// Marks a request for home that the agent could not sign for another Region.
+/// Marks a request for the local Region that the agent could not sign for another Region.
 pub const CANNOT_SIGN: HeaderName = HeaderName::from_static("x-meridian-cannot-sign");
 
 pub(super) fn region_in(parts: &Parts, header: &HeaderName) -> Option<RegionName> {
@@ -25,16 +25,16 @@ pub(super) fn region_in(parts: &Parts, header: &HeaderName) -> Option<RegionName
 /// Marks a check in its record and its outcome. Returns the value of [`KEY_REGIONS`], if the agent gets one.
 pub(super) fn finish(service: &Service, parts: &Parts, request: &mut InProgress) -> Option<HeaderValue> {
     let checked = region_in(parts, &FAILOVER_CHECK);
-    if let Some(home) = &checked
+    if let Some(local) = &checked
         && is_harmless(request)
     {
-        request.record.details().checked_failover_from(home.clone());
+        request.record.details().checked_failover_from(local.clone());
         request.outcome.is_failover_check = true;
     }
 
-    let home = checked.or_else(|| region_in(parts, &FAILOVER_FROM)).or_else(|| region_in(parts, &KEY_REGIONS))?;
+    let local = checked.or_else(|| region_in(parts, &FAILOVER_FROM)).or_else(|| region_in(parts, &KEY_REGIONS))?;
     let keys: Vec<String> =
-        service.key_regions(request.record.details(), &home).iter().map(ToString::to_string).collect();
+        service.key_regions(request.record.details(), &local).iter().map(ToString::to_string).collect();
     if keys.is_empty() { None } else { HeaderValue::try_from(keys.join(",")).ok() }
 }
 

@@ -193,7 +193,7 @@ impl Protocol {
 pub struct RequestKind {
     /// The protocol.
     pub protocol: Protocol,
-    /// The turns that the request takes.
+    /// The slots that the request takes.
     pub(super) lane: Lane,
     pub(super) service: AwsService,
     /// The operation of KMS, if the request names exactly one.

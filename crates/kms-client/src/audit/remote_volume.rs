@@ -2,7 +2,7 @@
 
 use super::evidence::next_part;
 use crate::{Client, ClientError};
-use kms_audit::{Piece, Volume, VolumeFile};
+use kms_audit::{Segment, Volume, VolumeFile};
 use kms_proto::cluster::v1::{AuditFilePart, ListAuditFilesRequest, ReadAuditFileRequest};
 use kms_types::RegionName;
 use parking_lot::Mutex;
@@ -43,7 +43,7 @@ impl fmt::Debug for RemoteVolume {
 struct RemoteFile {
     volume: RemoteVolume,
     name: String,
-    /// The length when the file was opened. The open piece grows.
+    /// The length when the file was opened. The open segment grows.
     length: u64,
     window: Mutex<Window>,
 }
@@ -146,10 +146,10 @@ impl Volume for RemoteVolume {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
-        // The Region records every call, so it is not asked in vain. A listed piece may have been compressed since, and
+        // The Region records every call, so it is not asked in vain. A listed segment may have been compressed since, and
         // the notes may be new.
         let plain = name.split_inclusive(".jsonl").next().unwrap_or(name);
-        if Piece::of_file(name).is_some() && !self.names.contains(name) && !self.names.contains(plain) {
+        if Segment::of_file(name).is_some() && !self.names.contains(name) && !self.names.contains(plain) {
             return Err(self.missing(name));
         }
         let (window, length) = self.runtime.block_on(self.window(name, 0))?;

@@ -5,7 +5,7 @@ use super::region;
 use super::remote_volume::{Progress, RemoteVolume};
 use crate::{Client, ClientError, ErrorKind, Result};
 use futures::future::join_all;
-use kms_audit::{Catalogue, Check, CheckpointCopy, Days, DiskVolume, Folder, History, LogName, Piece, Tree};
+use kms_audit::{Catalogue, Check, CheckpointCopy, Days, DiskVolume, Folder, History, LogName, Segment, Tree};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -50,7 +50,7 @@ pub struct Opened<T> {
 }
 
 impl Sources {
-    /// Returns the history of each Region, or of `only` one, from a time on. Archived pieces are also looked for at the
+    /// Returns the history of each Region, or of `only` one, from a time on. Archived segments are also looked for at the
     /// paths in the notes of data directories and of the mirror.
     ///
     /// # Errors
@@ -59,7 +59,7 @@ impl Sources {
         let is_wanted = |region: &RegionName| only.is_none_or(|only| only == region.as_str());
         let mut opened = Opened { logs: Vec::new(), unanswered: Vec::new(), remarks: Vec::new() };
 
-        // The Regions come before the archives, which then have every piece that has left a log meanwhile.
+        // The Regions come before the archives, which then have every segment that has left a log meanwhile.
         let mut running = BTreeMap::new();
         if let OwnLogs::Running(client, runtime) = &self.own {
             let regions: Vec<RegionName> = client.regions().filter(|region| is_wanted(region)).cloned().collect();
@@ -131,11 +131,11 @@ impl Sources {
         Ok(Opened { logs: check, unanswered, remarks })
     }
 
-    /// Lists some pieces of a Region's log in one directory for verification. They must be all from the first to the last.
+    /// Lists some segments of a Region's log in one directory for verification. They must be all from the first to the last.
     ///
     /// # Errors
     /// When others are between them, nothing names their cluster, or a file cannot be read.
-    pub fn check_pieces(&self, directory: &Path, region: &RegionName, pieces: &[Piece]) -> Result<Opened<Check>> {
+    pub fn check_segments(&self, directory: &Path, region: &RegionName, segments: &[Segment]) -> Result<Opened<Check>> {
         let usage = |text: &str| ClientError::new(ErrorKind::InvalidArgument, text);
         let tree = tree(directory);
         let cluster = self.cluster.clone().or(read_evidence(directory)?.map(|copy| copy.cluster_id));
@@ -143,10 +143,10 @@ impl Sources {
         let folders = Folder::of_directory(&tree, directory, &cluster)?;
         let folder = folders.into_iter().find(|folder| folder.files.log().region() == region);
         let (mut folder, (first, last)) =
-            folder.zip(pieces.first().zip(pieces.last())).ok_or_else(|| usage("name a file"))?;
+            folder.zip(segments.first().zip(segments.last())).ok_or_else(|| usage("name a file"))?;
 
-        let own = folder.files.pieces().to_vec();
-        if own.iter().filter(|piece| (first..=last).contains(piece)).ne(pieces) {
+        let own = folder.files.segments().to_vec();
+        if own.iter().filter(|segment| (first..=last).contains(segment)).ne(segments) {
             return Err(usage("also name all files between the first and the last one"));
         }
         let remarks = if own.last() == Some(last) { remark_on_journal(&folder)? } else { None };
@@ -154,7 +154,7 @@ impl Sources {
         folder.follows_notes = true;
         let (found, _) = self.with_archives(Vec::new(), Some(&CheckpointCopy::new(cluster)))?;
         let joined = Catalogue::of(vec![folder], found, self.roots()).logs.pop().ok_or_else(|| usage("name a file"))?;
-        let check = Check::of_pieces(&joined, &own, (*first, *last))?;
+        let check = Check::of_segments(&joined, &own, (*first, *last))?;
         Ok(Opened { logs: check, unanswered: Vec::new(), remarks: remarks.into_iter().collect() })
     }
 

@@ -18,7 +18,7 @@ pub(crate) fn checked(region: &RegionName, status: StatusResponse) -> Result<Reg
     }
     Err(ClientError::failed(format!(
         "{region} runs Meridian {}, and this command needs 0.6 or later: upgrade that Region \
-         (docs/earlier-versions.md), or use the command of its version",
+         (docs/upgrades.md#migrate-a-cluster), or use the command of its version",
         status.version
     )))
 }

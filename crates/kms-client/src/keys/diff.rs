@@ -75,7 +75,7 @@ pub async fn compare<E: From<ClientError>>(
 
     let mut totals = Totals::default();
     let mut has_multi_region_key = false;
-    while let Some(replicas) = survey.next().await {
+    while let Some(replicas) = survey.next().await? {
         let diff = KeyDiff::of(&replicas, survey.silent_holders(&replicas));
         has_multi_region_key |= replicas.key.multi_region;
         totals.keys += 1;

@@ -190,21 +190,30 @@ impl<'a> Survey<'a> {
     /// Reads the one key that a name identifies.
     pub(super) async fn only(&mut self, key: &str, region: Option<&RegionName>) -> Result<Replicas> {
         aliases::only_key(key, &self.select_named(key, region).await?)?;
-        self.next().await.ok_or_else(|| self.not_found(key))
+        self.next().await?.ok_or_else(|| self.not_found(key))
     }
 
     /// Returns the next selected key. A Region that fails counts as silent from then on.
-    pub(super) async fn next(&mut self) -> Option<Replicas> {
+    ///
+    /// # Errors
+    /// Fails when every Region refuses the operator.
+    pub(super) async fn next(&mut self) -> Result<Option<Replicas>> {
         let client = self.client;
-        let results = join_all(self.readers.iter_mut().map(|reader| reader.advance(client))).await;
+        let mut results = join_all(self.readers.iter_mut().map(|reader| reader.advance(client))).await;
+        if results.iter().all(|result| result.as_ref().is_err_and(ClientError::is_refusal)) {
+            return results.pop().transpose().map(|_| None);
+        }
+
         for (reader, result) in self.readers.iter().zip(results) {
             self.silent.extend(result.err().map(|error| (reader.region.to_string(), error.to_string())));
         }
         self.readers.retain(|reader| !self.silent.contains_key(reader.region.as_str()));
 
-        let key_id = self.readers.iter().filter_map(Reader::next_key_id).min()?.to_owned();
+        let Some(key_id) = self.readers.iter().filter_map(Reader::next_key_id).min().map(str::to_owned) else {
+            return Ok(None);
+        };
         let having = self.readers.iter_mut().filter(|reader| reader.next_key_id() == Some(&key_id));
-        Replicas::of(having.filter_map(|reader| reader.page.pop_front()).collect())
+        Ok(Replicas::of(having.filter_map(|reader| reader.page.pop_front()).collect()))
     }
 
     /// Returns the holders of a key that were not read.

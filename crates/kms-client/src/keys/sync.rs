@@ -177,7 +177,7 @@ pub async fn plan(client: &Client, request: &Request) -> Result<Plan> {
     let mut planned = 0;
     loop {
         while batch.len() < CONCURRENT_KEYS
-            && let Some(replicas) = survey.next().await
+            && let Some(replicas) = survey.next().await?
         {
             batch.push(replicas);
         }

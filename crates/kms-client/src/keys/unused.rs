@@ -58,7 +58,7 @@ pub async fn list(
     survey.select(&ListKeyPropertiesRequest { multi_region_only, without_access: true, ..Default::default() });
 
     let mut list = UnusedKeys::default();
-    while let Some(replicas) = survey.next().await {
+    while let Some(replicas) = survey.next().await? {
         if region.is_some_and(|region| !replicas.holders().contains(region.as_str())) {
             continue;
         }

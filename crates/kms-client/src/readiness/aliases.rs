@@ -10,25 +10,30 @@ pub type KeyAliases = BTreeMap<String, BTreeSet<String>>;
 
 /// Adds the aliases by which the uses of the same Region name their keys.
 pub(super) fn add_used(forecast: &mut Forecast) {
-    let mut by_home = BTreeMap::<String, KeyAliases>::new();
+    let mut by_local = BTreeMap::<String, KeyAliases>::new();
     for usage in &forecast.uses {
         let aliases = usage.key.split(" to ").zip(&usage.key_ids).filter(|(name, key_id)| name != key_id);
         for (alias, key_id) in aliases {
-            by_home.entry(usage.home.clone()).or_default().entry(key_id.clone()).or_default().insert(alias.to_owned());
+            by_local
+                .entry(usage.local.clone())
+                .or_default()
+                .entry(key_id.clone())
+                .or_default()
+                .insert(alias.to_owned());
         }
     }
 
-    for (home, aliases) in &by_home {
-        add(forecast, home, aliases);
+    for (local, aliases) in &by_local {
+        add(forecast, local, aliases);
     }
 }
 
-/// Adds the aliases that each home lists. A silent one gets those that the other Regions have for the same keys.
+/// Adds the aliases that each local Region lists. A silent one gets those that the other Regions have for the same keys.
 pub(super) async fn add_listed(logs: &Logs<'_>, forecast: &mut Forecast) {
-    let homes: BTreeSet<String> = forecast.named_keys().map(|(home, ..)| home.to_owned()).collect();
+    let local_regions: BTreeSet<String> = forecast.named_keys().map(|(local, ..)| local.to_owned()).collect();
     for region in &logs.regions {
-        let mut served: Vec<&str> = logs.silent.iter().chain([region]).map(|home| home.as_str()).collect();
-        served.retain(|home| homes.contains(*home));
+        let mut served: Vec<&str> = logs.silent.iter().chain([region]).map(|local| local.as_str()).collect();
+        served.retain(|local| local_regions.contains(*local));
         if served.is_empty() || logs.silent.contains(region) {
             continue;
         }
@@ -43,14 +48,14 @@ pub(super) async fn add_listed(logs: &Logs<'_>, forecast: &mut Forecast) {
             }
             aliases.entry(key_id).or_default().insert(alias);
         }
-        for home in served {
-            add(forecast, home, &aliases);
+        for local in served {
+            add(forecast, local, &aliases);
         }
     }
 }
 
-fn add(forecast: &mut Forecast, home: &str, aliases: &KeyAliases) {
-    for (_, key_ids, known) in forecast.named_keys().filter(|(own_home, ..)| *own_home == home) {
+fn add(forecast: &mut Forecast, local: &str, aliases: &KeyAliases) {
+    for (_, key_ids, known) in forecast.named_keys().filter(|(own_local, ..)| *own_local == local) {
         for (key_id, names) in key_ids.iter().filter_map(|key_id| aliases.get_key_value(key_id)) {
             known.entry(key_id.clone()).or_default().extend(names.iter().cloned());
         }

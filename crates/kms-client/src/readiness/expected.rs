@@ -1,7 +1,7 @@
 //! The file of uses that are meant to stop, such as those of a key that must stay in one Region.
 
 use super::callers::account_of;
-use super::{Forecast, UseForecast, Verdict};
+use super::{Forecast, KeyUseForecast, Verdict};
 use crate::{ClientError, ErrorKind, Result};
 use kms_audit::{CallerName, event_name};
 use kms_files::text_file;
@@ -25,7 +25,8 @@ struct Entry {
     principal: Option<String>,
     key: Option<String>,
     operation: Option<String>,
-    home: Option<String>,
+    #[serde(rename = "home")]
+    local: Option<String>,
 }
 
 impl Expected {
@@ -64,7 +65,7 @@ impl Expected {
                 is_used = true;
             }
             if !is_used {
-                warnings.push(format!("entry {number} of --expected matches no use that stops"));
+                warnings.push(format!("entry {number} of --expected matches no caller that stops"));
             }
         }
         warnings
@@ -77,7 +78,7 @@ impl Entry {
         let shared_alias = self.key.as_ref().filter(|key| forecast.shared_aliases.contains(*key));
         let Some(principal) = &self.principal else { return shared_alias };
 
-        let matching: Vec<&UseForecast> = forecast.uses.iter().filter(|usage| self.matches(usage)).collect();
+        let matching: Vec<&KeyUseForecast> = forecast.uses.iter().filter(|usage| self.matches(usage)).collect();
         let accounts: BTreeSet<&str> = matching.iter().map(|usage| account_of(&usage.principal)).collect();
         if accounts.len() > 1 {
             return Some(principal);
@@ -88,18 +89,18 @@ impl Entry {
         shared_alias.filter(|_| has_foreign_key)
     }
 
-    fn matches(&self, usage: &UseForecast) -> bool {
+    fn matches(&self, usage: &KeyUseForecast) -> bool {
         let is_operation =
             |text: &String| event_name(text).is_ok_and(|name| name.eq_ignore_ascii_case(usage.operation));
         self.principal.as_ref().is_none_or(|name| CallerName(name).means(&usage.principal))
             && self.key.as_ref().is_none_or(|key| *key == usage.key || names_key(key, usage))
             && self.operation.as_ref().is_none_or(is_operation)
-            && self.home.as_ref().is_none_or(|home| *home == usage.home)
+            && self.local.as_ref().is_none_or(|local| *local == usage.local)
     }
 }
 
 /// Returns whether `name` means one of a use's keys, however its calls have named that key.
-fn names_key(name: &str, usage: &UseForecast) -> bool {
+fn names_key(name: &str, usage: &KeyUseForecast) -> bool {
     let Ok(named) = KeyRef::parse(name) else { return false };
     usage.key_ids.iter().zip(&usage.key_accounts).any(|(key_id, account)| {
         let has_alias = |alias: &str| usage.key_aliases.get(key_id).is_some_and(|aliases| aliases.contains(alias));

@@ -3,7 +3,7 @@
 use super::USUAL_PERIOD;
 use super::aliases::{self, KeyAliases};
 use super::repairs::Shortfall;
-use crate::text::{counted, grouped, span, time};
+use crate::text::{counted, grouped, key_uses, span, time};
 use crate::{ClientError, Result, serialise};
 use kms_types::AccountId;
 use serde::Serialize;
@@ -33,7 +33,7 @@ pub struct Forecast {
     /// What was read of each Region.
     pub read: Vec<Period>,
     /// The worst verdicts come first, and then the most calls.
-    pub uses: Vec<UseForecast>,
+    pub uses: Vec<KeyUseForecast>,
     /// Calls that their own Region refuses, and another one would serve.
     pub allowed_elsewhere: Vec<Remark>,
     /// Calls that their own Region has served in the period, and refuses today.
@@ -75,9 +75,10 @@ pub struct Period {
 
 /// One caller doing one operation with one key in one Region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct UseForecast {
+pub struct KeyUseForecast {
     /// The Region that serves it today.
-    pub home: String,
+    #[serde(rename = "home")]
+    pub local: String,
     /// The ARN of the user or role.
     pub principal: String,
     /// Its short name, such as `role/billing`.
@@ -86,18 +87,18 @@ pub struct UseForecast {
     pub key: String,
     /// The IDs of those keys.
     pub key_ids: Vec<String>,
-    /// Their aliases in home, by key ID.
+    /// Their aliases in the local Region, by key ID.
     pub key_aliases: KeyAliases,
     /// The name of the operation.
     pub operation: &'static str,
-    /// Its calls in the period that home would still serve.
+    /// Its calls in the period that the local Region would still serve.
     pub calls: u64,
-    /// Those that would fail without home.
+    /// Those that would fail without the local Region.
     pub stopped_calls: u64,
     /// The time of the last call, in milliseconds since 1970.
     #[serde(serialize_with = "serialise::time")]
     pub last_call: Option<u64>,
-    /// What would happen without home.
+    /// What would happen without the local Region.
     pub verdict: Verdict,
     /// Why it does not continue.
     pub cause: Option<String>,
@@ -105,7 +106,7 @@ pub struct UseForecast {
     pub repair: Option<String>,
     /// The verdict of each other Region on its own.
     pub regions: Vec<RegionVerdict>,
-    /// Whether home has recorded a check of the agent for the caller.
+    /// Whether the local Region has recorded a check of the agent for the caller.
     pub is_behind_agent: bool,
     /// Whether the caller was seen in another Region or behind the agent; `None` if that is unknown.
     pub is_seen_elsewhere: Option<bool>,
@@ -135,9 +136,10 @@ pub struct RegionVerdict {
 
 /// Calls that a forecast names, and that do not decide whether it passes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[expect(missing_docs, reason = "the members are those of UseForecast")]
+#[expect(missing_docs, reason = "the members are those of KeyUseForecast")]
 pub struct Remark {
-    pub home: String,
+    #[serde(rename = "home")]
+    pub local: String,
     pub principal: String,
     pub caller: String,
     pub key: String,
@@ -155,7 +157,7 @@ pub struct Remark {
 }
 
 impl Remark {
-    /// Returns the keys as [`UseForecast::key_label`] does.
+    /// Returns the keys as [`KeyUseForecast::key_label`] does.
     #[must_use]
     pub fn key_label(&self) -> String {
         aliases::label(&self.key, &self.key_aliases)
@@ -174,7 +176,7 @@ impl Verdict {
     }
 }
 
-impl UseForecast {
+impl KeyUseForecast {
     /// Returns whether it does not continue, and is not meant to stop.
     #[must_use]
     pub fn needs_attention(&self) -> bool {
@@ -210,8 +212,8 @@ impl Forecast {
     /// Sums the forecast up in one line.
     #[must_use]
     pub fn headline(&self) -> String {
-        let count = |wanted: fn(&UseForecast) -> bool| self.uses.iter().filter(|usage| wanted(usage)).count() as u64;
-        let all = counted(grouped(self.uses.len() as u64), "use");
+        let count = |wanted: fn(&KeyUseForecast) -> bool| self.uses.iter().filter(|usage| wanted(usage)).count() as u64;
+        let all = key_uses(self.uses.len());
         let mut found = format!("{} of {all} would stop", grouped(count(|usage| usage.verdict == Verdict::Stops)));
         if let expected @ 1.. = count(|usage| usage.is_expected) {
             found += &format!(" ({} as expected)", grouped(expected));
@@ -225,7 +227,7 @@ impl Forecast {
             direct => found += &format!(". {} continue only if their own code fails over", grouped(direct)),
         }
         if self.uses.is_empty() {
-            "No use was found".clone_into(&mut found);
+            "No use of a key was found".clone_into(&mut found);
         }
 
         let calls = counted(grouped(self.read.iter().map(|period| period.calls).sum()), "call");
@@ -237,9 +239,9 @@ impl Forecast {
     #[must_use]
     pub fn remarks(&self) -> [(&'static str, &[Remark]); 3] {
         [
-            ("Served in the period, but refused at home today", &self.refused_at_home),
-            ("Served only at home, for callers that manage keys or grants", &self.only_at_home),
-            ("Denied at home, but allowed elsewhere", &self.allowed_elsewhere),
+            ("Served in the period, but refused in the local Region today", &self.refused_at_home),
+            ("Served only in the local Region, for callers that manage keys or grants", &self.only_at_home),
+            ("Denied in the local Region, but allowed elsewhere", &self.allowed_elsewhere),
         ]
     }
 
@@ -255,11 +257,11 @@ impl Forecast {
         self.uses.sort_by_key(|usage| std::cmp::Reverse((usage.verdict, usage.calls)));
     }
 
-    /// Returns the home, the key IDs and the aliases of each use and each remark.
+    /// Returns the local Region, the key IDs and the aliases of each use and each remark.
     pub(super) fn named_keys(&mut self) -> impl Iterator<Item = (&str, &[String], &mut KeyAliases)> {
         let remarks = self.refused_at_home.iter_mut().chain(&mut self.only_at_home).chain(&mut self.allowed_elsewhere);
-        let remarks = remarks.map(|remark| (&*remark.home, &*remark.key_ids, &mut remark.key_aliases));
-        self.uses.iter_mut().map(|usage| (&*usage.home, &*usage.key_ids, &mut usage.key_aliases)).chain(remarks)
+        let remarks = remarks.map(|remark| (&*remark.local, &*remark.key_ids, &mut remark.key_aliases));
+        self.uses.iter_mut().map(|usage| (&*usage.local, &*usage.key_ids, &mut usage.key_aliases)).chain(remarks)
     }
 
     /// Returns the headline, the first uses that do not continue, and the gaps.
@@ -291,7 +293,7 @@ impl Forecast {
         if self.is_unavailable {
             Err(ClientError::unavailable("the forecast is incomplete, because a Region does not answer"))
         } else if open > 0 {
-            Err(ClientError::failed(format!("not ready: {} would stop, or may", counted(grouped(open as u64), "use"))))
+            Err(ClientError::failed(format!("not ready: {} would stop, or may", key_uses(open))))
         } else if !self.gaps.is_empty() {
             Err(ClientError::failed("the forecast is incomplete"))
         } else if self.uses.is_empty() {

@@ -44,7 +44,7 @@ pub(super) async fn add(survey: &Survey<'_>, forecast: &mut Forecast) {
     }
 
     for (issuer, tally) in search.stopping {
-        let reading = Reading { home: issuer.as_str(), others: &[], is_complete: true, is_mirrored: false };
+        let reading = Reading { local: issuer.as_str(), others: &[], is_complete: true, is_mirrored: false };
         tally.finish(&reading, forecast);
     }
 }
@@ -62,7 +62,7 @@ impl Search<'_> {
                     ReadLine::Session(start) if !is_foreign(&start, &own) && own.len() < OWN_SESSIONS_MAX => {
                         own.insert(start.session_start().access_key_id.to_owned());
                     }
-                    ReadLine::Use(mut call) if is_foreign(&call, &own) && self.is_wanted(&call) => {
+                    ReadLine::KeyUse(mut call) if is_foreign(&call, &own) && self.is_wanted(&call) => {
                         // No renewal depends on the encryption context.
                         call.keep_context(|_| false);
                         waiting.entry(call).or_default().add(Count { calls: line.calls, last_ms: line.last_ms });

@@ -20,7 +20,7 @@ pub(super) struct Finding {
     pub(super) key_index: usize,
 }
 
-/// Why home refuses a call that it has served.
+/// Why the local Region refuses a call that it has served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     CallerGone,
@@ -34,15 +34,16 @@ pub(super) enum Refusal {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Judgement {
-    /// Home serves the call, with these keys.
-    Use { key_ids: Vec<String>, findings: Vec<Finding> },
-    /// Home refuses the call. `refusal` is given if it has served it in the period. `serving` are the Regions that would.
+    /// The local Region serves the call, with these keys.
+    KeyUse { key_ids: Vec<String>, findings: Vec<Finding> },
+    /// The local Region refuses the call. `refusal` is given if it has served it in the period. `serving` are the
+    /// Regions that would.
     Refused { refusal: Option<Refusal>, serving: Vec<String> },
-    /// Home has refused the call, and no longer does.
+    /// The local Region has refused the call, and no longer does.
     Past,
 }
 
-/// A key of a call, as home resolves it today.
+/// A key of a call, as the local Region resolves it today.
 struct Key<'a> {
     name: String,
     id: String,
@@ -56,30 +57,34 @@ impl Key<'_> {
     }
 }
 
-pub(super) fn of(call: &RecordedCall, (home, at_home): Reply<'_>, others: &[Reply<'_>]) -> Judgement {
-    let any = at_home.or_else(|| others.iter().find_map(|(_, reply)| *reply));
-    let keys = keys_of(call, at_home, any);
+pub(super) fn of(call: &RecordedCall, (local, local_answer): Reply<'_>, others: &[Reply<'_>]) -> Judgement {
+    let any = local_answer.or_else(|| others.iter().find_map(|(_, reply)| *reply));
+    let keys = keys_of(call, local_answer, any);
     let is_deleted = |key: &Key<'_>| key.is_multi_region() && key.holders.is_some_and(<[_]>::is_empty);
     let was_served = call.outcome() == CallOutcome::Served;
     let refused = |refusal, serving| Judgement::Refused { refusal: was_served.then_some(refusal), serving };
     if any.is_some_and(|any| any.result() == ReplayResult::CallerGone) {
         return refused(Refusal::CallerGone, Vec::new());
     }
-    if at_home.is_none() && keys.iter().any(is_deleted) {
+    if local_answer.is_none() && keys.iter().any(is_deleted) {
         return refused(Refusal::KeyGone, Vec::new());
     }
 
-    let is_served_today = match at_home.map(ReplayedCall::result) {
+    let is_served_today = match local_answer.map(ReplayedCall::result) {
         None | Some(ReplayResult::MissingFact) => was_served,
         Some(result) => result == ReplayResult::Served,
     };
-    // A session that home would not renew either ends with or without an outage.
-    let needs_renewal = is_served_today && at_home.is_none_or(|reply| reply.renewal() == ReplayResult::Served);
+    // A session that the local Region would not renew either ends with or without an outage.
+    let needs_renewal = is_served_today && local_answer.is_none_or(|reply| reply.renewal() == ReplayResult::Served);
     let findings = others.iter().map(|reply| {
-        let finding = in_region(home, &keys, *reply, needs_renewal);
-        // A caller that home denies may have the other Region's secret too, so a difference hides no opening.
+        let finding = in_region(local, &keys, *reply, needs_renewal);
+        // A caller that the local Region denies may have the other Region's secret too, so a difference hides no opening.
         let unsignable = Cause::UnknownAccessKey { is_session: call.session_began().is_some() };
-        match call.is_unsignable().then_some(unsignable).or_else(|| trust::difference(call, (home, at_home), *reply)) {
+        match call
+            .is_unsignable()
+            .then_some(unsignable)
+            .or_else(|| trust::difference(call, (local, local_answer), *reply))
+        {
             Some(cause) if is_served_today && verdict_of(&cause) > finding.verdict => {
                 Finding { verdict: verdict_of(&cause), cause: Some(cause), ..finding }
             }
@@ -88,7 +93,7 @@ pub(super) fn of(call: &RecordedCall, (home, at_home): Reply<'_>, others: &[Repl
     });
 
     if was_served && is_served_today {
-        return Judgement::Use {
+        return Judgement::KeyUse {
             findings: findings.collect(),
             key_ids: keys.iter().map(|key| key.id.clone()).collect(),
         };
@@ -97,7 +102,7 @@ pub(super) fn of(call: &RecordedCall, (home, at_home): Reply<'_>, others: &[Repl
         return Judgement::Past;
     }
     let serving = findings.filter(|finding| finding.verdict == Verdict::Continues).map(|finding| finding.region);
-    refused(at_home.map_or(Refusal::Policy, Refusal::of), serving.collect())
+    refused(local_answer.map_or(Refusal::Policy, Refusal::of), serving.collect())
 }
 
 /// Judges a call by its session alone. Returns `None` if one of these Regions would renew that session.
@@ -114,7 +119,7 @@ pub(super) fn of_renewal(call: &RecordedCall, regions: &[Reply<'_>]) -> Option<J
     }
 
     let key_ids = call.keys()?.iter().map(|key| key.arn.key_id.to_string()).collect();
-    Some(Judgement::Use { key_ids, findings })
+    Some(Judgement::KeyUse { key_ids, findings })
 }
 
 fn doubtful_renewal(region: &str) -> Cause {
@@ -122,37 +127,41 @@ fn doubtful_renewal(region: &str) -> Cause {
 }
 
 impl Refusal {
-    fn of(at_home: &ReplayedCall) -> Self {
-        match at_home.result() {
+    fn of(local_answer: &ReplayedCall) -> Self {
+        match local_answer.result() {
             ReplayResult::CallerGone | ReplayResult::UnknownCaller => Self::CallerGone,
             ReplayResult::NoGrant => Self::GrantEnded,
             ReplayResult::NoKey => Self::KeyGone,
             ReplayResult::OtherAlias => Self::AliasMoved,
-            ReplayResult::KeyState => Self::KeyState(at_home.detail.clone()),
+            ReplayResult::KeyState => Self::KeyState(local_answer.detail.clone()),
             ReplayResult::NoMaterial => Self::NoMaterial,
             _ => Self::Policy,
         }
     }
 
-    pub(super) fn sentence(&self, home: &str) -> String {
+    pub(super) fn sentence(&self, local: &str) -> String {
         match self {
             Self::CallerGone => "Its user or role is deleted or disabled.".to_owned(),
-            Self::GrantEnded => format!("Its grant in {home} has ended."),
-            Self::KeyGone => format!("{home} no longer has the key."),
-            Self::AliasMoved => format!("The alias no longer names this key in {home}."),
-            Self::KeyState(state) => Cause::KeyState { region: home.to_owned(), state: state.clone() }.to_string(),
-            Self::NoMaterial => Cause::NoMaterial { region: home.to_owned() }.to_string(),
-            Self::Policy => format!("A policy no longer allows it in {home}."),
+            Self::GrantEnded => format!("Its grant in {local} has ended."),
+            Self::KeyGone => format!("{local} no longer has the key."),
+            Self::AliasMoved => format!("The alias no longer names this key in {local}."),
+            Self::KeyState(state) => Cause::KeyState { region: local.to_owned(), state: state.clone() }.to_string(),
+            Self::NoMaterial => Cause::NoMaterial { region: local.to_owned() }.to_string(),
+            Self::Policy => format!("A policy no longer allows it in {local}."),
         }
     }
 }
 
-fn keys_of<'a>(call: &RecordedCall, at_home: Option<&ReplayedCall>, any: Option<&'a ReplayedCall>) -> Vec<Key<'a>> {
+fn keys_of<'a>(
+    call: &RecordedCall,
+    local_answer: Option<&ReplayedCall>,
+    any: Option<&'a ReplayedCall>,
+) -> Vec<Key<'a>> {
     let recorded = call.keys().unwrap_or_default();
     let mut keys = Vec::new();
     for (index, (key, name)) in recorded.iter().zip(key_names(&recorded)).enumerate() {
         let then = key.arn.key_id.to_string();
-        let today = at_home.and_then(|reply| reply.keys.get(index)).map(|key| &key.key_id);
+        let today = local_answer.and_then(|reply| reply.keys.get(index)).map(|key| &key.key_id);
         keys.push(match today {
             Some(moved) if !moved.is_empty() && *moved != then => Key { name, id: moved.clone(), holders: None },
             Some(_) | None => {
@@ -163,17 +172,17 @@ fn keys_of<'a>(call: &RecordedCall, at_home: Option<&ReplayedCall>, any: Option<
     keys
 }
 
-fn in_region(home: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_renewal: bool) -> Finding {
+fn in_region(local: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_renewal: bool) -> Finding {
     let finding = |verdict, cause, key_index| Finding { region: region.to_owned(), verdict, cause, key_index };
     let refuses_renewal = needs_renewal && reply.is_some_and(|reply| reply.renewal() == ReplayResult::UnknownCaller);
-    let home = home.to_owned();
+    let local = local.to_owned();
     let region = region.to_owned();
 
     // These hold also for a Region that does not answer.
     for (index, key) in keys.iter().enumerate() {
         let used = reply.and_then(|reply| reply.keys.get(index)).map_or("", |used| &used.key_id);
-        let cause = if !key.is_multi_region() || key.holders.is_some_and(|holders| holders.iter().eq([&home])) {
-            Cause::NoReplica { key: key.name.clone(), home, is_multi_region: key.is_multi_region() }
+        let cause = if !key.is_multi_region() || key.holders.is_some_and(|holders| holders.iter().eq([&local])) {
+            Cause::NoReplica { key: key.name.clone(), local, is_multi_region: key.is_multi_region() }
         } else if key.holders.is_some_and(|holders| !holders.contains(&region)) {
             // The agent passes over a Region without the key, but asks it for a session.
             if refuses_renewal {
@@ -182,7 +191,7 @@ fn in_region(home: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_ren
                 Cause::NotInRegion { key: key.name.clone(), region }
             }
         } else if !used.is_empty() && used != key.id {
-            Cause::AliasDiffers { alias: key.name.clone(), home, region }
+            Cause::AliasDiffers { alias: key.name.clone(), local, region }
         } else {
             continue;
         };
@@ -198,13 +207,13 @@ fn in_region(home: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_ren
         (ReplayResult::MissingFact, _) => Cause::MissingFact(reply.detail.clone()),
         (ReplayResult::CallerGone | ReplayResult::UnknownCaller, _) => Cause::UnknownCaller { region },
         (ReplayResult::NoKey, _) => Cause::NotInRegion { key, region },
-        (ReplayResult::OtherAlias, _) => Cause::AliasDiffers { alias: key, home, region },
+        (ReplayResult::OtherAlias, _) => Cause::AliasDiffers { alias: key, local, region },
         (ReplayResult::KeyState, _) => Cause::KeyState { region, state: reply.detail.clone() },
         (ReplayResult::NoMaterial, _) => Cause::NoMaterial { region },
-        (ReplayResult::NoGrant, _) => Cause::NoGrant { key, home, region },
-        (ReplayResult::KeyPolicy, _) => Cause::KeyPolicy { key, home, region },
-        (ReplayResult::RegionInPolicy, _) => Cause::RegionInPolicy { home, region },
-        (ReplayResult::TagsOrAliases, _) => Cause::TagsOrAliases { key, home, region },
+        (ReplayResult::NoGrant, _) => Cause::NoGrant { key, local, region },
+        (ReplayResult::KeyPolicy, _) => Cause::KeyPolicy { key, local, region },
+        (ReplayResult::RegionInPolicy, _) => Cause::RegionInPolicy { local, region },
+        (ReplayResult::TagsOrAliases, _) => Cause::TagsOrAliases { key, local, region },
         (ReplayResult::Denied, _) => Cause::Refused { region, code: "AccessDeniedException".to_owned() },
     };
     finding(verdict_of(&cause), Some(cause), reply.key_index as usize)
@@ -254,11 +263,11 @@ impl Finding {
 
         let lacks_grant =
             |finding: &Self| matches!(finding.cause, Some(Cause::NoGrant { .. } | Cause::NotInRegion { .. }));
-        if let Some(Cause::NoGrant { key, home, .. }) = best.cause.clone()
+        if let Some(Cause::NoGrant { key, local, .. }) = best.cause.clone()
             && findings.len() > 1
             && findings.iter().all(lacks_grant)
         {
-            best.cause = Some(Cause::GrantAtHome { key, home });
+            best.cause = Some(Cause::GrantOnlyLocal { key, local });
         }
         best
     }
@@ -287,8 +296,8 @@ mod tests {
         let name = String::new;
         for (other, verdict) in [
             (stops(Cause::NotInRegion { key: name(), region: name() }), Verdict::Continues),
-            (stops(Cause::NoGrant { key: name(), home: name(), region: name() }), Verdict::Stops),
-            (stops(Cause::AliasDiffers { alias: name(), home: name(), region: name() }), Verdict::Stops),
+            (stops(Cause::NoGrant { key: name(), local: name(), region: name() }), Verdict::Stops),
+            (stops(Cause::AliasDiffers { alias: name(), local: name(), region: name() }), Verdict::Stops),
             (Finding { verdict: Verdict::Unknown, ..stops(Cause::NoAnswer { region: name() }) }, Verdict::Unknown),
         ] {
             for findings in [[other.clone(), serves.clone()], [serves.clone(), other.clone()]] {

@@ -1,6 +1,6 @@
 //! What a command of `keys sync` would do in one Region: who gains and loses access, and whether anyone may run it.
 
-use super::UseForecast;
+use super::KeyUseForecast;
 use super::callers::account_of;
 use super::session_policies::Tested;
 use crate::Client;
@@ -95,7 +95,7 @@ impl Prospect {
     }
 
     /// Returns the callers with a new permission, except the one through which a use gains its own.
-    pub(super) fn gainers_beside(&self, usage: &UseForecast) -> BTreeSet<Caller> {
+    pub(super) fn gainers_beside(&self, usage: &KeyUseForecast) -> BTreeSet<Caller> {
         let own = Caller::of(&usage.principal);
         let mut gainers: BTreeSet<Caller> = self.gains.iter().map(|(caller, _)| caller.clone()).collect();
         if !gainers.remove(&own) {
@@ -105,7 +105,7 @@ impl Prospect {
     }
 
     /// Returns whether the plan allows a use's operation to its caller, or to the caller's account.
-    pub(super) fn allows(&self, usage: &UseForecast) -> bool {
+    pub(super) fn allows(&self, usage: &KeyUseForecast) -> bool {
         let own = Caller::of(&usage.principal);
         [own.root(), own].into_iter().any(|caller| self.gains.contains(&(caller, usage.operation.to_owned())))
     }
@@ -131,7 +131,7 @@ async fn refusal(client: &Client, plan: &Plan) -> Option<String> {
 }
 
 /// Names the first callers, with their account if it is not that of the use.
-pub(super) fn some_of(callers: &BTreeSet<Caller>, usage: &UseForecast) -> String {
+pub(super) fn some_of(callers: &BTreeSet<Caller>, usage: &KeyUseForecast) -> String {
     let name = |Caller { name, account }: &Caller| {
         if account == account_of(&usage.principal) { name.clone() } else { format!("{name} of account {account}") }
     };

@@ -6,7 +6,7 @@
 use super::judgement::Finding;
 use super::prospect::{Caller, Prospect, some_of};
 use super::session_policies::{SessionPolicies, Tested};
-use super::{Forecast, UseForecast, Verdict};
+use super::{Forecast, KeyUseForecast, Verdict};
 use crate::Client;
 use crate::keys::comparison::Property::{self, Aliases, Grants, Policy, Tags};
 use crate::keys::sync::{Options, Request};
@@ -46,7 +46,7 @@ impl Lack {
         match finding.cause.as_ref()? {
             // A further replica gets no command. If it refuses a call, the agent no longer reaches the one that serves it.
             Cause::NoReplica { is_multi_region: true, .. } => Some(Self::Replica),
-            Cause::GrantAtHome { .. } | Cause::NoGrant { .. } => Some(Self::Grant),
+            Cause::GrantOnlyLocal { .. } | Cause::NoGrant { .. } => Some(Self::Grant),
             Cause::AliasDiffers { alias, .. } => Some(Self::Alias(alias.clone())),
             Cause::KeyPolicy { .. } => Some(Self::KeyPolicy),
             Cause::TagsOrAliases { .. } => Some(Self::TagsOrAliases),
@@ -55,7 +55,7 @@ impl Lack {
     }
 
     /// Returns whether a plan gives a use what it lacks.
-    fn is_met(&self, prospect: &Prospect, usage: &UseForecast) -> bool {
+    fn is_met(&self, prospect: &Prospect, usage: &KeyUseForecast) -> bool {
         match self {
             Self::Alias(alias) => prospect.new_aliases.contains(alias),
             _ => prospect.allows(usage),
@@ -96,23 +96,23 @@ pub async fn add_commands(client: &Client, forecast: &mut Forecast, limit: Durat
     let accounts: BTreeSet<_> = forecast.uses.iter().flat_map(|usage| usage.key_accounts.iter().copied()).collect();
     let names_account = accounts.len() > 1;
 
-    let mut by_key = BTreeMap::<(String, String), Vec<&mut UseForecast>>::new();
+    let mut by_key = BTreeMap::<(String, String), Vec<&mut KeyUseForecast>>::new();
     for usage in forecast.uses.iter_mut().filter(|usage| usage.verdict == Verdict::Stops) {
         let key_id = usage.shortfall.as_ref().and_then(|shortfall| usage.key_ids.get(shortfall.key_index)).cloned();
         if let Some(key_id) = key_id {
-            by_key.entry((usage.home.clone(), key_id)).or_default().push(usage);
+            by_key.entry((usage.local.clone(), key_id)).or_default().push(usage);
         }
     }
 
     let key_ids = by_key.keys().map(|(_, key_id)| key_id.clone()).collect();
     let sessions = &SessionPolicies::new(client, forecast.made_ms.saturating_sub(forecast.since_ms), key_ids);
     let mut waiting = Vec::new();
-    for ((home, key_id), uses) in by_key {
+    for ((local, key_id), uses) in by_key {
         let stopping = uses.iter().map(|usage| Caller::of(&usage.principal)).collect();
         let repairs = KeyRepairs {
             client,
             sessions,
-            home,
+            local,
             key_id,
             names_account,
             stopping,
@@ -133,7 +133,7 @@ pub async fn add_commands(client: &Client, forecast: &mut Forecast, limit: Durat
 struct KeyRepairs<'a> {
     client: &'a Client,
     sessions: &'a SessionPolicies<'a>,
-    home: String,
+    local: String,
     key_id: String,
     /// Whether a command says whose credentials it needs.
     names_account: bool,
@@ -146,7 +146,7 @@ struct KeyRepairs<'a> {
 }
 
 impl KeyRepairs<'_> {
-    async fn add_to(mut self, uses: Vec<&mut UseForecast>) {
+    async fn add_to(mut self, uses: Vec<&mut KeyUseForecast>) {
         for usage in uses {
             let Some(shortfall) = usage.shortfall.clone() else { continue };
             let (mut sentences, command) = match shortfall.lack {
@@ -168,7 +168,7 @@ impl KeyRepairs<'_> {
     }
 
     /// Returns the command for the first Region that may get a replica, or else the reasons against each.
-    async fn replicate(&mut self, usage: &UseForecast, shortfall: &Shortfall) -> (Vec<String>, Option<String>) {
+    async fn replicate(&mut self, usage: &KeyUseForecast, shortfall: &Shortfall) -> (Vec<String>, Option<String>) {
         let mut sentences = Vec::from_iter(usage.repair.clone());
         let mut possible = Vec::new();
         for (region, _) in &shortfall.regions {
@@ -189,7 +189,7 @@ impl KeyRepairs<'_> {
     }
 
     /// Returns the narrowest command that helps in some Region, and what remains to be done in the others.
-    async fn sync(&mut self, usage: &UseForecast, shortfall: &Shortfall) -> (Vec<String>, Option<String>) {
+    async fn sync(&mut self, usage: &KeyUseForecast, shortfall: &Shortfall) -> (Vec<String>, Option<String>) {
         let mut objection = None;
         let mut may_be_revoked = false;
         let mut command = None;
@@ -231,29 +231,29 @@ impl KeyRepairs<'_> {
     }
 
     /// Returns why some properties must not be copied to a Region, alone or together with those of the earlier commands.
-    async fn objection(&mut self, region: &str, only: &[Property], usage: &UseForecast) -> Option<String> {
-        let home = self.home.clone();
+    async fn objection(&mut self, region: &str, only: &[Property], usage: &KeyUseForecast) -> Option<String> {
+        let local = self.local.clone();
         let mut changed = BTreeSet::new();
         for only in [only.to_vec(), self.with_earlier_copies(region, only)] {
             let Some(prospect) = self.plan(region, Options { only, ..Options::default() }).await else {
-                return Some(format!("The effect of a copy from {home} could not be planned."));
+                return Some(format!("The effect of a copy from {local} could not be planned."));
             };
             if prospect.refusal.is_some() {
                 return prospect.refusal.clone();
             }
             if prospect.revokes {
                 return Some(format!(
-                    "A copy from {home} would also end grants in {region} that {home} has revoked. Use `keys sync` if \
+                    "A copy from {local} would also end grants in {region} that {local} has revoked. Use `keys sync` if \
                      that is intended."
                 ));
             }
             if !prospect.losers.is_empty() {
                 let names = some_of(&prospect.losers, usage);
-                return Some(format!("A copy from {home} would take access from {names}."));
+                return Some(format!("A copy from {local} would take access from {names}."));
             }
             // A plan does not know the policies of sessions, which may test the present value.
             if let Some(tag) = prospect.replaced_tags.first() {
-                return Some(format!("A copy from {home} would replace the value of the tag {tag} in {region}."));
+                return Some(format!("A copy from {local} would replace the value of the tag {tag} in {region}."));
             }
 
             // No Region can tell drift from access that was withdrawn there alone.
@@ -263,7 +263,7 @@ impl KeyRepairs<'_> {
             if !bystanders.is_empty() {
                 let names = some_of(&bystanders, usage);
                 return Some(format!(
-                    "A copy from {home} would also give access to {names}. Use `keys sync` if that is intended."
+                    "A copy from {local} would also give access to {names}. Use `keys sync` if that is intended."
                 ));
             }
         }
@@ -275,19 +275,19 @@ impl KeyRepairs<'_> {
         &self,
         region: &str,
         changed: BTreeSet<Tested>,
-        usage: &UseForecast,
+        usage: &KeyUseForecast,
     ) -> Option<String> {
-        let Self { home, key_id, .. } = self;
+        let Self { local, key_id, .. } = self;
         for tested in changed {
             let Some(roles) = self.sessions.testing(region, key_id, tested).await else {
                 return Some(format!(
-                    "The log of {region} does not show all sessions that a copy from {home} could stop."
+                    "The log of {region} does not show all sessions that a copy from {local} could stop."
                 ));
             };
             if !roles.is_empty() {
                 let names = some_of(&roles, usage);
                 return Some(format!(
-                    "A copy from {home} could stop {names}, whose session policy may test what changes."
+                    "A copy from {local} could stop {names}, whose session policy may test what changes."
                 ));
             }
         }
@@ -309,13 +309,13 @@ impl KeyRepairs<'_> {
             _ => "tags",
         };
         let only: Vec<_> = only.iter().map(word).collect();
-        let Self { key_id, home, .. } = self;
-        format!("meridian keys sync {key_id} --from {home} --to {} --only {}", regions.join(","), only.join(","))
+        let Self { key_id, local, .. } = self;
+        format!("meridian keys sync {key_id} --from {local} --to {} --only {}", regions.join(","), only.join(","))
     }
 
     /// Returns what the command would do in one Region.
     async fn plan(&mut self, region: &str, options: Options) -> Option<&Prospect> {
-        let from = if options.replicate { None } else { Some(self.client.known(&self.home).ok()?) };
+        let from = if options.replicate { None } else { Some(self.client.known(&self.local).ok()?) };
         let to = vec![self.client.known(region).ok()?];
         let request = Request { key: Some(self.key_id.clone()), alias_region: None, from, to, options };
 

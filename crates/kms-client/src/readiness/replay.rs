@@ -24,7 +24,7 @@ const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
 
 struct Replayer<'a> {
     survey: &'a Survey<'a>,
-    home: &'a RegionName,
+    local: &'a RegionName,
     others: Vec<&'a RegionName>,
     period: Period,
     waiting: HashMap<RecordedCall, Count>,
@@ -43,18 +43,18 @@ struct Replayer<'a> {
     tally: Tally,
 }
 
-/// Adds the forecast for the loss of `home`.
+/// Adds the forecast for the loss of `local`.
 pub(super) async fn without<'a>(
     survey: &'a Survey<'a>,
-    home: &'a RegionName,
+    local: &'a RegionName,
     others: Vec<&'a RegionName>,
     forecast: &mut Forecast,
 ) {
-    let end_ms = survey.last_records_ms.get(home).copied().unwrap_or(survey.now_ms);
+    let end_ms = survey.last_records_ms.get(local).copied().unwrap_or(survey.now_ms);
     let from_ms = end_ms.saturating_sub(forecast.since_ms);
     let mut exact = BTreeSet::new();
     let (replayer, read) = loop {
-        let mut replayer = Replayer::new(survey, home, others.clone());
+        let mut replayer = Replayer::new(survey, local, others.clone());
         let read = replayer.read(from_ms, &exact).await;
         replayer.replay_waiting().await;
 
@@ -69,18 +69,22 @@ pub(super) async fn without<'a>(
     let Replayer { period, failures, unrecorded, missing, tally, .. } = replayer;
     let mut gaps = Vec::new();
     if let Err(error) = &read {
-        gaps.push(format!("The calls of {home} could not be read: {error}."));
+        gaps.push(format!("The calls of {local} could not be read: {error}."));
     }
     if unrecorded > 0 {
-        gaps.push(format!("The log of {home} lacks at least {}.", counted(grouped(unrecorded), "call")));
+        gaps.push(format!("The log of {local} lacks at least {}.", counted(grouped(unrecorded), "call")));
     }
-    let reading =
-        Reading { home: home.as_str(), others: &others, is_complete: gaps.is_empty(), is_mirrored: period.is_mirrored };
+    let reading = Reading {
+        local: local.as_str(),
+        others: &others,
+        is_complete: gaps.is_empty(),
+        is_mirrored: period.is_mirrored,
+    };
     tally.finish(&reading, forecast);
     // The verdicts hold for the calls that were read.
-    gaps.extend(missing.iter().map(|gap| gap_sentence(home, gap)));
+    gaps.extend(missing.iter().map(|gap| gap_sentence(local, gap)));
     if period.is_mirrored {
-        gaps.extend(survey.logs.gap_after_mirror(home).await);
+        gaps.extend(survey.logs.gap_after_mirror(local).await);
     }
 
     forecast.is_unavailable |= failures.values().chain(read.as_ref().err()).any(ClientError::is_unavailable);
@@ -97,13 +101,13 @@ pub(super) fn gap_sentence(region: &RegionName, gap: &RecordGap) -> String {
 }
 
 impl<'a> Replayer<'a> {
-    fn new(survey: &'a Survey<'a>, home: &'a RegionName, others: Vec<&'a RegionName>) -> Self {
-        let is_mirrored = survey.logs.silent.contains(home);
+    fn new(survey: &'a Survey<'a>, local: &'a RegionName, others: Vec<&'a RegionName>) -> Self {
+        let is_mirrored = survey.logs.silent.contains(local);
         Self {
             survey,
-            home,
+            local,
             others,
-            period: Period { region: home.to_string(), is_mirrored, from: None, to: None, calls: 0 },
+            period: Period { region: local.to_string(), is_mirrored, from: None, to: None, calls: 0 },
             waiting: HashMap::new(),
             waiting_bytes: 0,
             tested: HashMap::new(),
@@ -125,7 +129,7 @@ impl<'a> Replayer<'a> {
     /// Reads the period with `exact` values of these names in the encryption context. Ends early if another name matters.
     async fn read(&mut self, from_ms: u64, exact: &BTreeSet<String>) -> Result<()> {
         let Survey { logs, now_ms, .. } = self.survey;
-        let mut log = logs.open(self.home, from_ms..now_ms + CLOCK_SKEW_MS, Some(exact.clone())).await?;
+        let mut log = logs.open(self.local, from_ms..now_ms + CLOCK_SKEW_MS, Some(exact.clone())).await?;
         let mut reported = Instant::now();
         let mut has_waiting_groups = false;
 
@@ -150,7 +154,7 @@ impl<'a> Replayer<'a> {
                 logs.client.report(Event::Step(format!(
                     "Read {} calls of {}, up to {reached}",
                     grouped(self.period.calls),
-                    self.home
+                    self.local
                 )));
             }
         }
@@ -163,12 +167,12 @@ impl<'a> Replayer<'a> {
 
         let more = Count { calls, last_ms };
         let mut call = match read {
-            ReadLine::Use(call) if call.outcome() != CallOutcome::Failed => call,
+            ReadLine::KeyUse(call) if call.outcome() != CallOutcome::Failed => call,
             ReadLine::Session(start) => return self.sessions.add(&start),
             ReadLine::FailoverCheck(principal) => return self.tally.callers.add_agent_user(principal),
             ReadLine::Regional(call) => return self.add_regional(call, more),
             ReadLine::Missing(missing) => return self.unrecorded += missing * calls,
-            ReadLine::Use(_) | ReadLine::Other => return,
+            ReadLine::KeyUse(_) | ReadLine::Other => return,
         };
         if let Some(tested) = self.tested.get(&call.subject()) {
             call.keep_context(|name| tested.contains(name));
@@ -229,7 +233,7 @@ impl<'a> Replayer<'a> {
     }
 
     async fn replay(&mut self, batch: &[(RecordedCall, Count)], request: &ReplayCallsRequest) {
-        let regions: Vec<&RegionName> = [self.home].into_iter().chain(self.others.iter().copied()).collect();
+        let regions: Vec<&RegionName> = [self.local].into_iter().chain(self.others.iter().copied()).collect();
         let asked = join_all(regions.iter().map(|region| self.ask(region, request))).await;
         let mut answers = Vec::new();
         for (region, answer) in regions.iter().zip(asked) {

@@ -55,7 +55,9 @@ impl<'a> SessionPolicies<'a> {
         while let Some(page) = log.next().await.ok()? {
             for line in page {
                 let call = match line.read {
-                    ReadLine::Use(call) if call.session_began().is_some() && call.outcome() == CallOutcome::Served => {
+                    ReadLine::KeyUse(call)
+                        if call.session_began().is_some() && call.outcome() == CallOutcome::Served =>
+                    {
                         call
                     }
                     ReadLine::Session(start) => {

@@ -3,10 +3,10 @@
 use super::callers::{Callers, Kind, is_about_grant};
 use super::judgement::{Finding, Judgement, Refusal};
 use super::repairs::Shortfall;
-use super::{Forecast, RegionVerdict, Remark, UseForecast, Verdict};
+use super::{Forecast, KeyUseForecast, RegionVerdict, Remark, Verdict};
 use crate::text::grouped;
 use kms_audit::{RecordedCall, RecordedKey, RegionalCall};
-use kms_failover::{Cause, Use, caller_name};
+use kms_failover::{Cause, KeyUse, caller_name};
 use kms_types::{AccountId, AliasArn, KeyRef, KmsOperation, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,16 +40,16 @@ pub fn key_names(keys: &[RecordedKey<'_>]) -> Vec<String> {
 }
 
 /// A use, whose caller is an ARN, with the accounts of its keys. Two accounts can have the same alias.
-type Key = (Use, Vec<AccountId>);
+type Key = (KeyUse, Vec<AccountId>);
 
-/// The calls of a use that home serves.
+/// The calls of a use that the local Region serves.
 struct Sum {
     count: Count,
     key_ids: Vec<String>,
     outcome: Outcome,
     regions: Vec<Finding>,
     depends_on_context: bool,
-    /// Whether a grant has allowed one of the calls at home.
+    /// Whether a grant has allowed one of the calls in the local Region.
     is_by_grant: bool,
 }
 
@@ -70,9 +70,9 @@ struct Aside<T> {
 pub(super) struct Tally {
     pub(super) callers: Callers,
     uses: BTreeMap<Key, Sum>,
-    /// Calls that home has served and refuses today, with the reason for the latest.
+    /// Calls that the local Region has served and refuses today, with the reason for the latest.
     refused: BTreeMap<Key, Aside<Refusal>>,
-    /// Calls that home refuses, with the Regions that would serve them.
+    /// Calls that the local Region refuses, with the Regions that would serve them.
     openings: BTreeMap<Key, Aside<BTreeSet<String>>>,
     regional: BTreeMap<Key, Aside<KmsOperation>>,
     has_overflowed: bool,
@@ -80,11 +80,11 @@ pub(super) struct Tally {
 
 /// What a tally is finished with.
 pub(super) struct Reading<'a> {
-    pub(super) home: &'a str,
+    pub(super) local: &'a str,
     pub(super) others: &'a [&'a RegionName],
     /// Whether every call of the period was read.
     pub(super) is_complete: bool,
-    /// Whether the calls are a mirror's, so that home has not confirmed that it still serves them.
+    /// Whether the calls are a mirror's, so that the local Region has not confirmed that it still serves them.
     pub(super) is_mirrored: bool,
 }
 
@@ -92,7 +92,7 @@ impl Tally {
     /// Adds equal calls. They must come in the order of their last times.
     pub(super) fn add(&mut self, call: &RecordedCall, count: Count, judgement: Judgement, depends_on_context: bool) {
         let Some((operation, keys)) = call.operation().zip(call.keys()) else { return };
-        let usage = Use { caller: call.principal().to_owned(), keys: key_names(&keys), operation: operation.name() };
+        let usage = KeyUse { caller: call.principal().to_owned(), keys: key_names(&keys), operation: operation.name() };
         let key = (usage, keys.iter().map(|key| key.arn.account).collect());
         if !self.has_room_for(&key) {
             return;
@@ -111,7 +111,7 @@ impl Tally {
                     *latest = refusal;
                 }
             }
-            Judgement::Use { key_ids, findings } => {
+            Judgement::KeyUse { key_ids, findings } => {
                 self.callers.set_gone(call.principal(), false);
                 let outcome = Outcome::of(Finding::deciding(&findings), count);
                 let is_by_grant = call.rule() == "Grant";
@@ -124,10 +124,10 @@ impl Tally {
         }
     }
 
-    /// Adds equal calls that only home can serve.
+    /// Adds equal calls that only the local Region can serve.
     pub(super) fn add_regional(&mut self, call: RegionalCall, count: Count) {
         let key_ids: Vec<String> = call.key.iter().map(|key| key.key_id.to_string()).collect();
-        let usage = Use { caller: call.principal, keys: key_ids.clone(), operation: call.operation.name() };
+        let usage = KeyUse { caller: call.principal, keys: key_ids.clone(), operation: call.operation.name() };
         let key = (usage, call.key.iter().map(|key| key.account).collect());
         if self.has_room_for(&key) {
             add_aside(&mut self.regional, key, count, &key_ids, call.operation);
@@ -143,19 +143,19 @@ impl Tally {
 
     /// Adds the result to a forecast.
     pub(super) fn finish(self, reading: &Reading<'_>, forecast: &mut Forecast) {
-        let home = reading.home;
+        let local = reading.local;
         self.list_uses(reading, forecast);
         self.list_refused(reading, forecast);
         self.list_regional(reading, forecast);
 
         for (key, opening) in &self.openings {
             let regions = Vec::from_iter(opening.detail.iter().cloned());
-            let cause = format!("{home} refuses it, and {} would allow it.", regions.join(" and "));
-            forecast.allowed_elsewhere.push(Remark { regions, ..opening.remark(home, key, cause) });
+            let cause = format!("{local} refuses it, and {} would allow it.", regions.join(" and "));
+            forecast.allowed_elsewhere.push(Remark { regions, ..opening.remark(local, key, cause) });
         }
         if self.has_overflowed {
             forecast.gaps.push(format!(
-                "{home} has more than {} uses. Narrow them with --principal or --key.",
+                "{local} has more than {} uses of keys. Narrow them with --principal or --key.",
                 grouped(USES_MAX as u64)
             ));
         }
@@ -177,17 +177,17 @@ impl Tally {
     }
 
     fn list_refused(&self, reading: &Reading<'_>, forecast: &mut Forecast) {
-        let home = reading.home;
+        let local = reading.local;
         for (key, refused) in &self.refused {
             if key.0.operation == "DescribeKey" && self.callers.kind(&key.0.caller) != Kind::Application {
                 continue;
             }
 
             if self.awaits_grant(key) {
-                let sum = refused.stopped_by(&Cause::ShortLivedGrant { home: home.to_owned() }, reading);
+                let sum = refused.stopped_by(&Cause::ShortLivedGrant { local: local.to_owned() }, reading);
                 forecast.uses.push(sum.forecast(reading, key, &self.callers));
             } else {
-                forecast.refused_at_home.push(refused.remark(home, key, refused.detail.sentence(home)));
+                forecast.refused_at_home.push(refused.remark(local, key, refused.detail.sentence(local)));
             }
         }
     }
@@ -206,15 +206,15 @@ impl Tally {
 
     fn list_regional(&self, reading: &Reading<'_>, forecast: &mut Forecast) {
         for (key, calls) in &self.regional {
-            let cause = Cause::OnlyAtHome { operation: key.0.operation, home: reading.home.to_owned() };
+            let cause = Cause::OnlyLocal { operation: key.0.operation, local: reading.local.to_owned() };
             match self.callers.kind(&key.0.caller) {
                 Kind::Application => {
                     let usage = calls.stopped_by(&cause, reading).forecast(reading, key, &self.callers);
-                    forecast.uses.push(UseForecast { is_regional: true, ..usage });
+                    forecast.uses.push(KeyUseForecast { is_regional: true, ..usage });
                 }
                 Kind::Granter if !is_about_grant(calls.detail) => {}
                 Kind::Administrator | Kind::Granter => {
-                    forecast.only_at_home.push(calls.remark(reading.home, key, cause.to_string()));
+                    forecast.only_at_home.push(calls.remark(reading.local, key, cause.to_string()));
                 }
                 Kind::Other => {}
             }
@@ -236,9 +236,9 @@ fn add_aside<'a, T>(
 }
 
 impl<T> Aside<T> {
-    fn remark(&self, home: &str, (usage, _): &Key, cause: String) -> Remark {
+    fn remark(&self, local: &str, (usage, _): &Key, cause: String) -> Remark {
         Remark {
-            home: home.to_owned(),
+            local: local.to_owned(),
             principal: usage.caller.clone(),
             caller: caller_name(&usage.caller),
             key: usage.keys.join(" to "),
@@ -286,7 +286,7 @@ fn keep_worse(own: &mut Finding, other: Finding) {
 impl Sum {
     fn include(&mut self, earlier: Self) {
         self.count.add(earlier.count);
-        // A dead home cannot say that its alias has moved, but its later calls show it.
+        // A dead local Region cannot say that its alias has moved, but its later calls show it.
         if earlier.key_ids != self.key_ids {
             return;
         }
@@ -311,12 +311,12 @@ impl Sum {
 
         // Another Region may have the copy of an earlier run's grant, while the next run waits for a new one.
         if self.may_be_job(callers) && reading.is_mirrored {
-            return Some(format!("whether it needs a new grant from {} for each run", reading.home));
+            return Some(format!("whether it needs a new grant from {} for each run", reading.local));
         }
         None
     }
 
-    fn forecast(&self, reading: &Reading<'_>, (usage, accounts): &Key, callers: &Callers) -> UseForecast {
+    fn forecast(&self, reading: &Reading<'_>, (usage, accounts): &Key, callers: &Callers) -> KeyUseForecast {
         let is_behind_agent = callers.is_behind_agent(&usage.caller);
         let Outcome { mut worst, stopped_calls } = self.outcome.clone();
         if worst.verdict == Verdict::Continues
@@ -332,8 +332,8 @@ impl Sum {
             is_refusal: finding.is_refusal(),
             cause: finding.cause.as_ref().map(Cause::to_string),
         };
-        UseForecast {
-            home: reading.home.to_owned(),
+        KeyUseForecast {
+            local: reading.local.to_owned(),
             principal: usage.caller.clone(),
             caller: caller_name(&usage.caller),
             key: usage.keys.join(" to "),

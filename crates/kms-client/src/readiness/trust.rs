@@ -1,4 +1,5 @@
-//! Decides whether a Region would accept the secret, token and attestation document that home has accepted. No I/O and no clock.
+//! Decides whether a Region would accept the secret, token and attestation document that the local Region has accepted.
+//! No I/O and no clock.
 
 use super::judgement::Reply;
 use kms_audit::RecordedCall;
@@ -6,14 +7,18 @@ use kms_failover::Cause;
 use kms_proto::cluster::v1::replay_trust::FileCaller;
 
 /// Returns why a Region may fail to verify a call that its policies allow.
-pub(super) fn difference(call: &RecordedCall, (home, at_home): Reply<'_>, (region, reply): Reply<'_>) -> Option<Cause> {
+pub(super) fn difference(
+    call: &RecordedCall,
+    (local, local_answer): Reply<'_>,
+    (region, reply): Reply<'_>,
+) -> Option<Cause> {
     let there = reply?.trust.as_ref()?;
-    let at_home = at_home.and_then(|reply| reply.trust.as_ref());
-    let doubt = |files| Some(Cause::FilesMayDiffer { files, home: home.to_owned(), region: region.to_owned() });
+    let local_answer = local_answer.and_then(|reply| reply.trust.as_ref());
+    let doubt = |files| Some(Cause::FilesMayDiffer { files, local: local.to_owned(), region: region.to_owned() });
     let includes = |all: &[Vec<u8>], some: &[Vec<u8>]| some.iter().all(|one| all.contains(one));
 
     if let Some(caller) = &there.file_caller {
-        match has_same_credential(at_home.and_then(|at_home| at_home.file_caller.as_ref()), caller) {
+        match has_same_credential(local_answer.and_then(|local_answer| local_answer.file_caller.as_ref()), caller) {
             Some(true) => {}
             Some(false) if !call.is_of_file() => return Some(Cause::NoRenewal { region: region.to_owned() }),
             Some(false) if call.access_key().is_some() => {
@@ -25,28 +30,28 @@ pub(super) fn difference(call: &RecordedCall, (home, at_home): Reply<'_>, (regio
     }
 
     if call.is_attested()
-        && at_home.is_none_or(|at_home| !includes(&there.attestation_roots, &at_home.attestation_roots))
+        && local_answer.is_none_or(|local_answer| !includes(&there.attestation_roots, &local_answer.attestation_roots))
     {
         return doubt("attestation roots");
     }
     let uses_token = !there.issuer_keys.is_empty();
-    if uses_token && at_home.is_none_or(|at_home| !includes(&there.issuer_keys, &at_home.issuer_keys)) {
+    if uses_token && local_answer.is_none_or(|local_answer| !includes(&there.issuer_keys, &local_answer.issuer_keys)) {
         return doubt("keys of the token issuer");
     }
     None
 }
 
 /// Returns `None` if the files differ and the Regions have no tags to compare.
-fn has_same_credential(at_home: Option<&FileCaller>, there: &FileCaller) -> Option<bool> {
-    if let Some(at_home) = at_home
-        && at_home.epoch != 0
-        && at_home.epoch == there.epoch
+fn has_same_credential(local_answer: Option<&FileCaller>, there: &FileCaller) -> Option<bool> {
+    if let Some(local_answer) = local_answer
+        && local_answer.epoch != 0
+        && local_answer.epoch == there.epoch
     {
-        return Some(at_home.tag == there.tag);
+        return Some(local_answer.tag == there.tag);
     }
 
-    // Home may have loaded a file that it has not reported yet.
-    let is_reported = at_home.is_none_or(|at_home| at_home.has_same_file);
+    // The local Region may have loaded a file that it has not reported yet.
+    let is_reported = local_answer.is_none_or(|local_answer| local_answer.has_same_file);
     (is_reported && there.has_same_file).then_some(true)
 }
 

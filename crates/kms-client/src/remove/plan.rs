@@ -4,7 +4,7 @@ use super::{Loss, Target};
 use crate::copies::{PlannedLoss, SilentRegion};
 use crate::fault_tolerance::MayLose;
 use crate::promote::Move;
-use crate::text::list;
+use crate::text::{counted, list};
 use crate::{ClientError, Result};
 use kms_proto::cluster::v1::PlannedKey;
 use kms_types::RegionName;
@@ -114,8 +114,9 @@ impl Plan {
                  will not return"
             ),
             number => format!(
-                "no other Region is known to have a usable copy of {number} keys of {region}. Replicate or back up the ones \
-                 that you need, or add --lose-keys"
+                "no other Region is known to have a usable copy of {} of {region}. Replicate or back up the ones that \
+                 you need, or add --lose-keys",
+                counted(number, "key")
             ),
         }))
     }
@@ -125,8 +126,11 @@ impl Plan {
         let loss = match (self.planned.lost_count(), self.planned.loss.has_unlisted) {
             (0, false) => String::new(),
             (0, true) => " Its single-Region keys are lost unless a backup has them.".to_owned(),
+            (1, false) => " 1 key is lost unless a backup has it.".to_owned(),
             (lost, false) => format!(" {lost} keys are lost unless a backup has them."),
-            (lost, true) => format!(" {lost} keys and its single-Region keys are lost unless a backup has them."),
+            (lost, true) => {
+                format!(" {} and its single-Region keys are lost unless a backup has them.", counted(lost, "key"))
+            }
         };
         format!("Remove {} from the cluster and destroy the keys that it holds?{loss}", self.region)
     }

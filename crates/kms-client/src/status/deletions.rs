@@ -21,6 +21,6 @@ fn sentence(status: &RegionStatus) -> Option<String> {
     };
     Some(format!(
         "{region} has {keys} scheduled for deletion.{next} `meridian keys list --region {region}` shows each key's state. To \
-         keep one, see docs/compromised-key.md#cancel-a-deletion."
+         keep one, see docs/theft.md#cancel-a-deletion."
     ))
 }

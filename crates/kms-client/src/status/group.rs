@@ -225,7 +225,7 @@ impl Group {
             )),
             None if self.spare().is_none() && !self.empty.is_empty() => sentences.push(format!(
                 "Regions with empty disks give no vote, so no leader can be elected: {}. `meridian recover plan` shows how \
-                 the cluster continues. See docs/outages.md.",
+                 the cluster continues. See docs/majority.md.",
                 self.empty.join(", ")
             )),
             None => {}
@@ -233,14 +233,14 @@ impl Group {
         if self.lacks_majority() && self.empty.is_empty() && !self.unknown.is_empty() {
             sentences.push(format!(
                 "No key can move without a majority. Start or reconnect {}. After a permanent loss, \
-                 `meridian recover plan` shows how the cluster continues. See docs/outages.md.",
+                 `meridian recover plan` shows how the cluster continues. See docs/majority.md.",
                 self.unknown.join(" or ")
             ));
         }
         for (from, to) in &self.relayed {
             sentences.push(format!(
                 "{from} cannot connect to {to}, and depends on a third Region that relays its calls. See \
-                 docs/alerts.md#two-regions-do-not-reach-each-other."
+                 docs/health.md#two-regions-do-not-reach-each-other."
             ));
         }
         if !self.second_hand.is_empty() {

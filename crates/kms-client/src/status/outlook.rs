@@ -16,7 +16,7 @@ pub(super) struct Outlook {
     findings: Vec<Finding>,
     unhealthy: Option<String>,
     /// Whether a finding explains why no majority takes part. The usual advice would be wrong then.
-    is_founding_in_doubt: bool,
+    is_bootstrap_in_doubt: bool,
     /// Regions that take no part in elections yet.
     pub(super) joining: Vec<String>,
     /// Sentences about volumes that are filling up.
@@ -59,7 +59,7 @@ impl Outlook {
             single_region_keys: answered.iter().map(|status| status.single_region_key_count).sum(),
             findings: answered.iter().flat_map(|status| status.findings.clone()).collect(),
             unhealthy: verdict::problem(answers),
-            is_founding_in_doubt: verdict::is_founding_in_doubt(answers),
+            is_bootstrap_in_doubt: verdict::is_bootstrap_in_doubt(answers),
             joining: of_regions(&|status| status.joining),
             volumes: super::volumes::sentences(answers),
             clocks: clock_differences::sentences(answered.iter().copied()),
@@ -85,7 +85,7 @@ impl Outlook {
     /// elsewhere.
     pub(super) fn problem(&self) -> Option<String> {
         let unhealthy = || self.unhealthy.clone();
-        unhealthy().filter(|_| self.is_founding_in_doubt).or_else(|| self.group.problem()).or_else(unhealthy)
+        unhealthy().filter(|_| self.is_bootstrap_in_doubt).or_else(|| self.group.problem()).or_else(unhealthy)
     }
 
     pub(super) fn sentences(&self) -> Vec<String> {
@@ -105,9 +105,9 @@ impl Outlook {
 
     /// Returns the sentences about what needs attention, worst first.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let is_explained = self.starting.is_some() || self.is_founding_in_doubt;
+        let is_explained = self.starting.is_some() || self.is_bootstrap_in_doubt;
         let mut sentences = if is_explained { Vec::new() } else { self.group.details() };
-        let shown = self.findings.iter().filter(|it| !(self.is_founding_in_doubt && it.is_part_of_start));
+        let shown = self.findings.iter().filter(|it| !(self.is_bootstrap_in_doubt && it.is_part_of_start));
         sentences.extend(shown.map(Finding::text));
         sentences.extend(self.volumes.iter().cloned());
         sentences.extend(self.set_aside.iter().chain(&self.files).cloned());
@@ -180,7 +180,7 @@ fn set_aside(status: &RegionStatus) -> Option<String> {
     let (region, count) = (&status.region, status.keys_set_aside);
     (count > 0).then(|| {
         format!(
-            "{region} has set aside {} that no caller has deleted, and destroys such keys after seven days: see \
+            "{region} has quarantined {} that no caller has deleted, and destroys such keys after seven days: see \
              `meridian region set-aside {region}`.",
             counted(count, "multi-Region key")
         )
@@ -191,9 +191,9 @@ fn held_dates(status: &RegionStatus) -> Option<String> {
     let (region, count) = (&status.region, status.held_date_count);
     (count > 0).then(|| {
         format!(
-            "{region} holds {} from an older copy, a restore or another folder. A held date destroys nothing: see \
-             `meridian region held-dates {region}`.",
-            counted(count, "deletion or expiry date")
+            "{region} has suspended {} after a restore, a rollback or a change of its backup folder, and destroys \
+             nothing until you decide: see `meridian region held-dates {region}`.",
+            if count == 1 { "1 deletion or expiry".to_owned() } else { format!("{count} deletions or expiries") }
         )
     })
 }
@@ -361,7 +361,7 @@ mod tests {
         answers[2].1 = Err(ClientError::unavailable("silent"));
         let two_down = text(&answers);
         assert!(!two_down.contains("promote --from") && two_down.contains("recover plan"), "{two_down}");
-        assert!(two_down.contains("See docs/outages.md."), "{two_down}");
+        assert!(two_down.contains("See docs/majority.md."), "{two_down}");
     }
 
     #[test]

@@ -63,8 +63,8 @@ pub(super) fn problem(answers: &[StatusAnswer]) -> Option<String> {
     (!named.is_empty()).then(|| format!("these Regions are not healthy: {}", named.join(", ")))
 }
 
-/// Returns whether a Region founds no cluster, or belongs to another founding. That explains why no majority takes part.
-pub(super) fn is_founding_in_doubt(answers: &[StatusAnswer]) -> bool {
+/// Returns whether a Region bootstraps no cluster, or belongs to another bootstrap. That explains why no majority takes part.
+pub(super) fn is_bootstrap_in_doubt(answers: &[StatusAnswer]) -> bool {
     let names = [verdict::Finding::NOT_FOUNDED, verdict::Finding::OTHER_FOUNDING];
     answered(answers).any(|(_, status)| names.iter().any(|name| status.has_finding(name)))
 }

@@ -98,12 +98,18 @@ fn filter(query: &Fields, snapshot: &Snapshot) -> Result<Filter, String> {
     let caller = |text| CallerName::parse(text).map(|name| name.0.to_owned()).map_err(|why| format!("{text}: {why}"));
     let operation = |text| event_name(text).map(str::to_owned).map_err(|why| format!("{text}: {why}"));
 
+    let from = given("from").map(time).transpose()?;
+    let to = given("to").map(time).transpose()?;
+    if from.zip(to).is_some_and(|(from, to)| from > to) {
+        return Err("the period begins after its end".to_owned());
+    }
+
     Ok(Filter {
         key: given("key").map(|text| named_key(text, query.get("region"), snapshot)).transpose()?,
         principal: given("principal").map(caller).transpose()?,
         operation: given("operation").map(operation).transpose()?,
-        from: given("from").map(time).transpose()?,
-        to: given("to").map(time).transpose()?,
+        from,
+        to,
         outcome: given("outcome").map(WantedOutcome::parse),
         request_id: given("request").map(str::to_owned),
         only_failovers: false,

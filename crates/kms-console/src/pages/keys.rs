@@ -5,6 +5,7 @@ use crate::visit::Visit;
 use askama::Template;
 use axum::response::Response;
 use kms_client::keys::matrix::{self, Row};
+use kms_client::text::counted;
 use kms_client::watch::Snapshot;
 use kms_proto::cluster::v1::KeyFilter;
 
@@ -68,14 +69,12 @@ pub(crate) async fn show(visit: Visit) -> Response {
         link("keys", &parameters)
     };
     let is_whole = columns.iter().all(|(_, unknown)| unknown.is_empty());
-    let keys = grouped(snapshot.key_count());
+    let keys = counted(grouped(snapshot.key_count()), "key");
     let page = Page {
         total: if is_whole {
-            format!("{keys} keys")
+            keys
         } else {
-            format!(
-                "{keys} keys are known to the Regions that answer. The list also has the last known keys of the others."
-            )
+            format!("The Regions that answer know {keys}. The list also has the last known keys of the others.")
         },
         primary: Select::new(
             "Primary Region",

@@ -10,7 +10,7 @@ use askama::Template;
 use axum::response::Response;
 use kms_client::attention::{self, Step, Urgency};
 use kms_client::impact::{self, Outage};
-use kms_client::readiness::{Forecast, UseForecast};
+use kms_client::readiness::{Forecast, KeyUseForecast};
 use kms_client::status::Status;
 use kms_client::text::counted;
 use kms_client::watch::{Snapshot, Watched, now_ms};
@@ -84,7 +84,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
 /// Returns the item for a forecast that has failed, or has uses that would stop or may.
 fn forecast_item(visit: &Visit, reading: &Reading<Forecast>) -> Option<Item> {
     let text = match &reading.value {
-        Some(forecast) if forecast.uses.iter().any(UseForecast::needs_attention) => {
+        Some(forecast) if forecast.uses.iter().any(KeyUseForecast::needs_attention) => {
             format!("The last forecast for the loss of a Region: {}", forecast.headline())
         }
         None if reading.has_failed => format!("There is no forecast for the loss of a Region: {}", reading.note),
@@ -94,7 +94,7 @@ fn forecast_item(visit: &Visit, reading: &Reading<Forecast>) -> Option<Item> {
         badge: Badge::warn("check"),
         text: visit.prose(&text),
         command: visit.command(&["readiness"]),
-        step: Some(("readiness", "Show the uses", "readiness".to_owned())),
+        step: Some(("readiness", "Show the callers", "readiness".to_owned())),
     })
 }
 

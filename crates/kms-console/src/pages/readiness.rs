@@ -5,8 +5,8 @@ use crate::parts::{Badge, Command, Prose, grouped};
 use crate::visit::Visit;
 use askama::Template;
 use axum::response::Response;
-use kms_client::readiness::{self, Forecast, Period, Question, UseForecast, Verdict};
-use kms_client::text::counted;
+use kms_client::readiness::{self, Forecast, KeyUseForecast, Period, Question, Verdict};
+use kms_client::text::key_uses;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -35,13 +35,13 @@ struct Page<'a> {
 }
 
 struct Caller<'a> {
-    first_use: &'a UseForecast,
+    first_use: &'a KeyUseForecast,
     /// One for each Region.
     cells: Vec<Badge>,
 }
 
 struct Problem<'a> {
-    usage: &'a UseForecast,
+    usage: &'a KeyUseForecast,
     calls: String,
     verdict: Badge,
     cause: String,
@@ -101,7 +101,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
 }
 
 fn callers(forecast: &Forecast) -> Vec<Caller<'_>> {
-    let mut by_principal = BTreeMap::<&str, Vec<&UseForecast>>::new();
+    let mut by_principal = BTreeMap::<&str, Vec<&KeyUseForecast>>::new();
     for usage in &forecast.uses {
         by_principal.entry(&usage.principal).or_default().push(usage);
     }
@@ -116,15 +116,11 @@ fn callers(forecast: &Forecast) -> Vec<Caller<'_>> {
     .collect()
 }
 
-fn cell(uses: &[&UseForecast], period: &Period) -> Badge {
+fn cell(uses: &[&KeyUseForecast], period: &Period) -> Badge {
     let verdicts: Vec<Verdict> =
-        uses.iter().filter(|usage| usage.home == period.region).map(|usage| usage.verdict).collect();
+        uses.iter().filter(|usage| usage.local == period.region).map(|usage| usage.verdict).collect();
     let share = |wanted| {
-        format!(
-            "{} of {}",
-            verdicts.iter().filter(|verdict| **verdict == wanted).count(),
-            counted(verdicts.len(), "use")
-        )
+        format!("{} of {}", verdicts.iter().filter(|verdict| **verdict == wanted).count(), key_uses(verdicts.len()))
     };
     match verdicts.iter().max() {
         None if period.from.is_none() => Badge::unknown("Not read"),
@@ -136,7 +132,7 @@ fn cell(uses: &[&UseForecast], period: &Period) -> Badge {
 }
 
 /// Returns the row of a use that does not continue.
-fn problem<'a>(visit: &Visit, usage: &'a UseForecast) -> Option<Problem<'a>> {
+fn problem<'a>(visit: &Visit, usage: &'a KeyUseForecast) -> Option<Problem<'a>> {
     let (verdict, cause) = match usage.verdict {
         Verdict::Stops => (Badge::bad("Stops"), usage.cause.clone()?),
         Verdict::Unknown => (Badge::unknown("Unknown"), usage.cause.clone()?),

@@ -201,7 +201,7 @@ async fn protection(visit: &Visit, region: &Watched) -> Vec<(&'static str, Strin
         lines.push(("Last merge", format!("{}: {}", date(merge.at_ms), merge.summary)));
         lines.extend(merge.problems.iter().map(|problem| ("Not merged", problem.clone())));
     }
-    for (kind, label) in [("cluster", "Node certificate"), ("api", "API certificate"), ("authority", "Authority")] {
+    for (kind, label) in [("cluster", "Node certificate"), ("api", "API certificate"), ("authority", "CA")] {
         let end = detail.certificate_ends_ms.get(kind);
         lines.extend(end.map(|end| (label, format!("until {} ({})", date(*end), span(end.saturating_sub(now_ms()))))));
     }

@@ -1,7 +1,7 @@
 //! Sending a snapshot to one peer. After a transfer that broke, the next one sends the rest.
 
 use crate::links::{CallError, Link, within};
-use crate::snapshot::{manifest_without_bytes, pieces};
+use crate::snapshot::{frames, manifest_without_bytes};
 use crate::state_machine::SnapshotData;
 use crate::types::{SnapshotMeta, Vote};
 use crate::wire;
@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Longest pause between two pieces of a snapshot that the peer takes. There is no limit for the whole of it.
+/// Longest pause between two frames of a snapshot that the peer takes. There is no limit for the whole of it.
 const STALL: Duration = Duration::from_secs(30);
-/// Longest time for the last pieces to arrive and for the peer to install the snapshot, and more for each chunk.
+/// Longest time for the last frames to arrive and for the peer to install the snapshot, and more for each chunk.
 const INSTALL: Duration = Duration::from_secs(60);
 const INSTALL_PER_CHUNK: Duration = Duration::from_millis(500);
 
-/// Streams the header and then what the peer does not have yet. Gives up when the peer takes no piece for a while, or
+/// Streams the header and then what the peer does not have yet. Gives up when the peer takes no frame for a while, or
 /// does not finish.
 pub(super) async fn send(
     link: Link,
@@ -44,11 +44,11 @@ pub(super) async fn send(
 
     let taken = Arc::new(AtomicU64::new(offset));
     let counted = Arc::clone(&taken);
-    let rest = pieces(snapshot, offset).scan((), move |(), piece| {
+    let rest = frames(snapshot, offset).scan((), move |(), frame| {
         // The peer notices by the manifest that the stream ended early.
-        let piece = piece.inspect_err(|error| tracing::error!(%error, "a snapshot cannot be sent")).ok();
-        counted.fetch_add(piece.as_ref().map_or(0, |piece| piece.len() as u64), Ordering::Relaxed);
-        std::future::ready(piece.map(Part::Chunk))
+        let frame = frame.inspect_err(|error| tracing::error!(%error, "a snapshot cannot be sent")).ok();
+        counted.fetch_add(frame.as_ref().map_or(0, |frame| frame.len() as u64), Ordering::Relaxed);
+        std::future::ready(frame.map(Part::Chunk))
     });
     let parts = futures::stream::iter([Part::Header(pb::SnapshotHeader { offset, ..header })]).chain(rest);
     let mut client = link.snapshot_client();

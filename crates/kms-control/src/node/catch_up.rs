@@ -1,6 +1,6 @@
 //! Catching up with the control log after a start.
 
-use super::transfer::PIECE_DEADLINE;
+use super::transfer::FRAME_DEADLINE;
 use super::{ControlNode, Inner};
 use kms_service::ControlLogError;
 use std::sync::{Mutex, PoisonError};
@@ -48,7 +48,7 @@ impl ControlNode {
     pub async fn catch_up(&self, timeout: Duration) -> Result<u64, ControlLogError> {
         let inner = &self.inner;
         // Not `timeout`: on a slow link, one message with entries takes longer than several elections.
-        let silence = || inner.filled.silence(Instant::now(), PIECE_DEADLINE);
+        let silence = || inner.filled.silence(Instant::now(), FRAME_DEADLINE);
         let no_majority = Err(ControlLogError::NoMajority { sent: false });
         loop {
             let attempt = async {

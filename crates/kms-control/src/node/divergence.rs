@@ -139,7 +139,7 @@ impl Inner {
         tracing::error!(
             applied,
             "this Region has applied entries of the control log that the leader lacks: most Regions were restored from \
-             older copies. It gives no vote and refuses requests until it has the leader's state"
+             rolled-back stores. It gives no vote and refuses requests until it has the leader's state"
         );
     }
 

@@ -8,6 +8,7 @@
 use super::Inner;
 use crate::ControlError;
 use crate::members::Progress;
+use kms_core::control::FormatLevel;
 use kms_proto::peer::v1 as pb;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -58,6 +59,8 @@ impl Inner {
             former: !self.is_needed_by_raft(node_id),
             group_epoch,
             applied_index: applied,
+            // Without it, the former member would take this node for one of an unsupported version.
+            format_level: FormatLevel::LATEST.0,
             ..pb::ProbeResponse::default()
         }
     }

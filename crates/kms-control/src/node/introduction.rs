@@ -13,7 +13,7 @@ impl Inner {
     /// Evaluates a probe before its caller is checked: it may show that the cluster exists, and name the members.
     pub(crate) fn take_introduction(&self, region: &RegionName, request: &pb::ProbeRequest) {
         if request.applied_index > 0 {
-            self.founding.note_existing();
+            self.bootstrap.note_existing();
         }
         if !request.members.is_empty() && self.accepts_introduction(region, request) {
             let progress = Progress { group_epoch: request.group_epoch, applied: request.applied_index };

@@ -1,7 +1,7 @@
 //! Keeping a node whose store is in doubt out of elections until that is safe.
 //!
 //! A node with a new disk, or with an older copy of its store, may lack votes and entries that it has acknowledged. It
-//! neither votes nor stands for election until the founder has reported that the cluster is new, or until it has
+//! neither votes nor stands for election until the bootstrapping node has reported that the cluster is new, or until it has
 //! everything that was committed when a leader first called it.
 
 use super::standing::{Doubt, Standing};

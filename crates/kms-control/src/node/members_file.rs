@@ -1,5 +1,5 @@
 //! The present members in a file outside the data directory, so that a bootstrap node still knows them after the loss of
-//! its disk. It then founds no second cluster while the others are cut off.
+//! its disk. It then bootstraps no second cluster while the others are cut off.
 //!
 //! The file exists only while the members are not those of the configuration. Each line has a node number, a Region and
 //! an address.
@@ -14,7 +14,8 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 
-const HEADER: &str = "# Meridian keeps the members of this node's cluster here, so that it founds no second cluster.\n";
+const HEADER: &str =
+    "# Meridian keeps the members of this node's cluster here, so that it bootstraps no second cluster.\n";
 
 /// Returns the members in the file; none if there is no file.
 pub(super) fn read(config: &ControlConfig) -> Vec<Member> {
@@ -54,7 +55,7 @@ pub(super) async fn keep(inner: Arc<Inner>) {
                     %error,
                     file = %path.display(),
                     "the members cannot be recorded outside the data directory. Remove `bootstrap = true`, or this \
-                     node may found a second cluster if it loses its disk while it is cut off from the others"
+                     node may bootstrap a second cluster if it loses its disk while it is cut off from the others"
                 );
             }
         }

@@ -29,7 +29,7 @@ const MISSING_ENTRIES_MAX: u64 = 100;
 enum Step {
     /// Completes a change that an earlier leader began.
     Complete,
-    /// Records the founding members.
+    /// Records the initial members.
     Record,
     /// Takes a former member out of Raft's membership.
     TakeOut(u64),

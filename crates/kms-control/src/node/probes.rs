@@ -328,7 +328,7 @@ impl Inner {
         let progress = Progress { group_epoch: answer.group_epoch, applied: answer.applied_index };
         self.heed(answer, progress);
         if !answer.pristine {
-            self.founding.note_existing();
+            self.bootstrap.note_existing();
         }
         if answer.node_id != member.node_id {
             return false;
@@ -364,7 +364,7 @@ impl Inner {
         self.members.take_report(node_id, progress, &request.members);
         let status = self.status();
         let is_empty = self.log.is_pristine()?;
-        let pristine = is_empty && !self.founding.exists();
+        let pristine = is_empty && !self.bootstrap.exists();
         if request.founding && pristine {
             self.finish_joining().await;
             if !self.joining.is_done() {

@@ -73,7 +73,7 @@ impl Inner {
 /// Receives a member's snapshot that includes the entry at `min_index`.
 pub(super) async fn fetch(inner: &Arc<Inner>, source: &Link, min_index: u64) -> Result<Arc<StoredSnapshot>, CallError> {
     let failed = |status: Status| CallError::from_status(&status);
-    let mut turn = inner.transfers.begin().await.map_err(failed)?;
+    let mut guard = inner.transfers.begin().await.map_err(failed)?;
     let partial = inner.snapshots.incoming();
     let request = pb::FetchStateRequest {
         min_index,
@@ -90,6 +90,6 @@ pub(super) async fn fetch(inner: &Arc<Inner>, source: &Link, min_index: u64) -> 
         return Err(CallError::Refused("the snapshot has no manifest".to_owned()));
     };
     let region = &source.member.region;
-    let incoming = transfer::receive(inner, region, manifest, offset, &mut parts, &mut turn).await.map_err(failed)?;
+    let incoming = transfer::receive(inner, region, manifest, offset, &mut parts, &mut guard).await.map_err(failed)?;
     transfer::blocking(move || incoming.finish()).await.map_err(failed)
 }

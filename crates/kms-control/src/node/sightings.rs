@@ -57,7 +57,7 @@ impl Sightings {
 impl Inner {
     /// Returns a position of this node's log that is on stable storage, and includes every entry that it has acknowledged.
     pub(super) async fn durable_position(&self) -> Result<Option<Position>, ControlError> {
-        // openraft counts a vote of term 0 as synced, although it never stores one. A founder has such a vote from its
+        // openraft counts a vote of term 0 as synced, although it never stores one. A bootstrapping node has such a vote from its
         // first entry until its first election, and its store would seem to be behind what it has reported.
         let synced = self.raft.watch_log_progress().get().filter(|synced| synced.vote.leader_id.term > 0);
         let incarnation = self.log.incarnation()?;

@@ -44,7 +44,7 @@ impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NewDisk => "its disk is new, and no leader has brought it up to date yet",
-            Self::OlderStore => "its store may be an older copy, and no leader has brought it up to date yet",
+            Self::OlderStore => "its store may be rolled back, and no leader has brought it up to date yet",
             Self::StateDiffers => "its control state differs from the majority's and has not been replaced yet",
             Self::Diverged => {
                 "it has applied changes that the leader lacks, and refuses requests until it has the leader's state"
@@ -207,7 +207,7 @@ impl Inner {
             self.log.set_copy(true)?;
             tracing::error!(
                 ?seen,
-                "another Region has seen this node's log further than it is: an older copy of the store was put back. \
+                "another Region has seen this node's log further than it is: the store was rolled back. \
                  This Region gives no vote and refuses users of the directory until a leader has filled it"
             );
             self.doubt(Doubt::OlderStore).await;

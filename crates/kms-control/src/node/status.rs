@@ -82,9 +82,9 @@ pub struct ControlStatus {
     /// Regions whose control states differ, as this node sees it.
     pub state_fault: Option<StateFault>,
     /// Whether its log is empty, and no other node has shown it a cluster.
-    pub is_unfounded: bool,
-    /// The Regions that it refuses, because they belong to another founding.
-    pub of_other_founding: Vec<RegionName>,
+    pub is_unbootstrapped: bool,
+    /// The Regions that it refuses, because they belong to another bootstrap.
+    pub of_other_bootstrap: Vec<RegionName>,
     /// The Regions in whose name a second process calls it.
     pub cloned_regions: Vec<RegionName>,
     /// The other members.
@@ -179,8 +179,8 @@ impl Inner {
             joining: !self.joining.is_done(),
             doubt: self.joining.standing().doubt(),
             state_fault: self.state_fault(),
-            is_unfounded: self.founding_id.is_unset() && !self.founding.exists(),
-            of_other_founding: self.founding_id.refused(),
+            is_unbootstrapped: self.bootstrap_id.is_unset() && !self.bootstrap.exists(),
+            of_other_bootstrap: self.bootstrap_id.refused(),
             cloned_regions: self.processes.cloned_regions(tokio::time::Instant::now()),
             peers,
         }

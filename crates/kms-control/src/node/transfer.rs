@@ -13,8 +13,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-/// Longest wait for the next piece. There is no limit for the whole snapshot.
-pub(crate) const PIECE_DEADLINE: Duration = Duration::from_secs(60);
+/// Longest wait for the next frame. There is no limit for the whole snapshot.
+pub(crate) const FRAME_DEADLINE: Duration = Duration::from_secs(60);
 /// Time between two log lines about the progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -28,7 +28,7 @@ pub(crate) struct Transfers {
 
 /// The right to write, until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Turn {
+pub(crate) struct TransferGuard {
     number: u64,
     latest: watch::Receiver<u64>,
     _writing: OwnedMutexGuard<()>,
@@ -41,7 +41,7 @@ impl Transfers {
     }
 
     /// Ends the transfer that is under way and takes its place. A snapshot that is complete is installed first.
-    pub(crate) async fn begin(&self) -> Result<Turn, Status> {
+    pub(crate) async fn begin(&self) -> Result<TransferGuard, Status> {
         let mut number = 0;
         self.latest.send_modify(|latest| {
             *latest = latest.wrapping_add(1);
@@ -49,9 +49,9 @@ impl Transfers {
         });
         let mut latest = self.latest.subscribe();
         tokio::select! {
-            writing = tokio::time::timeout(PIECE_DEADLINE, Arc::clone(&self.writing).lock_owned()) => {
+            writing = tokio::time::timeout(FRAME_DEADLINE, Arc::clone(&self.writing).lock_owned()) => {
                 let writing = writing.map_err(|_elapsed| Status::unavailable("another snapshot is being installed"))?;
-                Ok(Turn { number, latest: latest.clone(), _writing: writing })
+                Ok(TransferGuard { number, latest: latest.clone(), _writing: writing })
             }
             () = replaced(&mut latest, number) => Err(superseded()),
         }
@@ -76,7 +76,7 @@ pub(crate) async fn receive(
     manifest: pb::SnapshotManifest,
     mut offset: u64,
     parts: &mut Streaming<pb::InstallSnapshotRequest>,
-    turn: &mut Turn,
+    guard: &mut TransferGuard,
 ) -> Result<Arc<Incoming>, Status> {
     let (total, rows) = (manifest.total_bytes, manifest.row_count);
     let snapshots = Arc::clone(&inner.snapshots);
@@ -87,7 +87,7 @@ pub(crate) async fn receive(
         tracing::info!(leader = %from, bytes = total, received = offset, "receiving the rest of a snapshot");
     }
     let mut reported = Instant::now();
-    while let Some(part) = next_part(inner, parts, turn).await? {
+    while let Some(part) = next_part(inner, parts, guard).await? {
         let Part::Chunk(bytes) = part else {
             return Err(Status::invalid_argument("a snapshot has one header"));
         };
@@ -109,12 +109,12 @@ pub(crate) async fn receive(
 async fn next_part(
     inner: &Inner,
     parts: &mut Streaming<pb::InstallSnapshotRequest>,
-    turn: &mut Turn,
+    guard: &mut TransferGuard,
 ) -> Result<Option<Part>, Status> {
     let message = tokio::select! {
-        message = tokio::time::timeout(PIECE_DEADLINE, parts.message()) => message,
+        message = tokio::time::timeout(FRAME_DEADLINE, parts.message()) => message,
         () = inner.leaving.cancelled() => return Err(Status::unavailable("this node is stopping")),
-        () = replaced(&mut turn.latest, turn.number) => return Err(superseded()),
+        () = replaced(&mut guard.latest, guard.number) => return Err(superseded()),
     };
     let message =
         message.map_err(|_elapsed| Status::deadline_exceeded("the next part of the snapshot did not come"))??;

@@ -1,7 +1,7 @@
 //! Sending the whole control state to a member whose state differs from the majority's.
 
 use crate::node::Inner;
-use crate::snapshot::{StoredSnapshot, pieces};
+use crate::snapshot::{StoredSnapshot, frames};
 use crate::state_machine::SnapshotBuilder;
 use crate::wire;
 use futures::StreamExt as _;
@@ -27,7 +27,7 @@ pub(super) async fn parts(
     permit: OwnedSemaphorePermit,
 ) -> Result<Parts, Status> {
     if !inner.joining.is_done() {
-        return Err(Status::unavailable("the state of this Region is in doubt itself"));
+        return Err(Status::unavailable("the state of this Region may be rolled back itself"));
     }
     let found = tokio::time::timeout(SNAPSHOT_TIMEOUT, recent_snapshot(inner, request.min_index)).await;
     let snapshot = found.map_err(|_elapsed| Status::deadline_exceeded("no recent snapshot within the deadline"))??;
@@ -36,8 +36,8 @@ pub(super) async fn parts(
     let vote = wire::vote_to_pb(&inner.raft.metrics().borrow_watched().vote);
     let header =
         pb::SnapshotHeader { vote: Some(vote), manifest: Some(snapshot.manifest.clone()), offset, to_node_id: 0 };
-    let chunks = pieces(snapshot, offset)
-        .map(|piece| piece.map(Part::Chunk).map_err(|error| Status::unavailable(error.to_string())));
+    let chunks = frames(snapshot, offset)
+        .map(|frame| frame.map(Part::Chunk).map_err(|error| Status::unavailable(error.to_string())));
     let parts = futures::stream::iter([Ok(Part::Header(header))]).chain(chunks);
     Ok(Box::pin(parts.map(move |part| {
         let _held_while_streaming = &permit;

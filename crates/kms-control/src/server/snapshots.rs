@@ -1,7 +1,7 @@
 //! Receiving and installing a leader's snapshot.
 
 use super::{fatal_status, malformed};
-use crate::node::{Inner, Turn, transfer};
+use crate::node::{Inner, TransferGuard, transfer};
 use crate::snapshot::{Incoming, StoredSnapshot, check_version};
 use crate::state_machine::SnapshotData;
 use crate::types::{LogId, SnapshotMeta, Vote};
@@ -48,7 +48,7 @@ pub(super) async fn progress(inner: &Inner, region: &RegionName, header: pb::Sna
         return Ok(0);
     }
     // A transfer that is still open could add to what is counted.
-    let _turn = inner.transfers.begin().await?;
+    let _guard = inner.transfers.begin().await?;
     let known = includes(inner, &header.meta);
     Ok(if known { header.manifest.total_bytes } else { inner.snapshots.received(&header.manifest) })
 }
@@ -59,7 +59,7 @@ pub(super) async fn receive(
     region: &RegionName,
     mut parts: Streaming<pb::InstallSnapshotRequest>,
 ) -> Result<Vote, Status> {
-    let first = tokio::time::timeout(transfer::PIECE_DEADLINE, parts.message()).await;
+    let first = tokio::time::timeout(transfer::FRAME_DEADLINE, parts.message()).await;
     let first = first.map_err(|_elapsed| Status::deadline_exceeded("the header of the snapshot did not come"))??;
     let Some(Part::Header(header)) = first.and_then(|message| message.part) else {
         return Err(Status::invalid_argument("a snapshot starts with its header"));
@@ -69,13 +69,13 @@ pub(super) async fn receive(
     if own > vote {
         return Ok(own);
     }
-    let mut turn = inner.transfers.begin().await?;
+    let mut guard = inner.transfers.begin().await?;
     if includes(inner, &meta) {
         return Ok(own_vote(inner));
     }
-    let incoming = transfer::receive(inner, region, manifest, offset, &mut parts, &mut turn).await?;
+    let incoming = transfer::receive(inner, region, manifest, offset, &mut parts, &mut guard).await?;
     // A task of its own, so that the snapshot is installed even if the connection breaks now.
-    let installing = inner.spawn(install(Arc::clone(inner), vote, meta, incoming, turn));
+    let installing = inner.spawn(install(Arc::clone(inner), vote, meta, incoming, guard));
     installing.await.unwrap_or_else(|_panicked| Err(Status::internal("installing the snapshot failed")))
 }
 
@@ -84,7 +84,7 @@ async fn install(
     vote: Vote,
     meta: SnapshotMeta,
     incoming: Arc<Incoming>,
-    _turn: Turn,
+    _guard: TransferGuard,
 ) -> Result<Vote, Status> {
     let (node, index) = (Arc::clone(&inner), meta.last_log_id.map_or(0, |last| last.index));
     let snapshot = transfer::blocking(move || {

@@ -33,7 +33,7 @@ pub(crate) fn encode_row(key: &[u8], value: &[u8], out: &mut Vec<u8>) -> Result<
     Ok(())
 }
 
-/// Reads rows from a stream that arrives in pieces.
+/// Reads rows from a stream that arrives in frames.
 #[derive(Debug, Default)]
 pub(crate) struct RowReader {
     buffer: Vec<u8>,
@@ -46,7 +46,7 @@ impl RowReader {
         Self::default()
     }
 
-    /// Adds the next piece.
+    /// Adds the next frame.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.buffer.drain(..self.taken);
         self.taken = 0;
@@ -109,8 +109,8 @@ mod tests {
         for cut in [1, 3, 8, 64, bytes.len()] {
             let mut reader = RowReader::new();
             let mut found = Vec::new();
-            for piece in bytes.chunks(cut) {
-                reader.push(piece);
+            for frame in bytes.chunks(cut) {
+                reader.push(frame);
                 while let Some(row) = reader.next_row().unwrap() {
                     found.push(row);
                 }

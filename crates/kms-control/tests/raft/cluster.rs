@@ -34,7 +34,7 @@ async fn every_node_proposes_and_all_apply_the_same() {
     assert_eq!((state.regions().count(), state.key_sets().count()), (3, 3));
     for index in [0, 1, 2] {
         let observer = &cluster.observers[index];
-        // The leader may still record the founders, which changes the state again.
+        // The leader may still record the initial members, which changes the state again.
         let has_all = || (observer.seen().state == *cluster.node(index).state()).then_some(());
         eventually("the observer has heard all", has_all).await;
     }
@@ -90,7 +90,7 @@ async fn a_peer_from_before_the_previous_release_is_refused() {
     let cluster = Cluster::start().await;
     cluster.register(0, 1).await;
 
-    // Such a peer does not name its process. Its log is empty, so it fits every founding.
+    // Such a peer does not name its process. Its log is empty, so it fits every bootstrap.
     let mut client = cluster.bare_client_as(1, 0).with_header("meridian-founding", "empty".parse().unwrap());
     let probe = pb::ProbeRequest { node_id: 2, ..Default::default() };
     let refusals =
@@ -417,7 +417,7 @@ async fn a_region_speaks_for_itself_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_bootstrap_node_with_a_lost_disk_joins_instead_of_founding_again() {
+async fn the_bootstrap_node_with_a_lost_disk_joins_instead_of_bootstrapping_again() {
     let mut cluster = Cluster::start().await;
     cluster.register(1, 1).await;
     cluster.lose_disk(0).await;

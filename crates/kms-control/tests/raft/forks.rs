@@ -32,7 +32,7 @@ enum Forgotten {
 async fn fork(cluster: &Cluster, forgotten: Forgotten, new: usize) -> [usize; 3] {
     let has_level = || (cluster.node(0).state().format_level() == FormatLevel::LATEST).then_some(());
     eventually("the latest level", has_level).await;
-    eventually("the founders are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
+    eventually("the initial members are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
     // Each node has then seen the others' positions.
     tokio::time::sleep(ELECTION_MAX).await;
     cluster.same_state(&[0, 1, 2]).await;

@@ -52,7 +52,7 @@ pub struct Cluster {
     pub default_times: bool,
     /// Directories of the nodes' markers; none by default, as for stores whose whole disk is restored.
     pub directories: Option<Vec<TempDir>>,
-    /// How long the first node listens before it founds a cluster.
+    /// How long the first node listens before it bootstraps a cluster.
     pub founding_wait_ms: u64,
     /// Where the first node keeps the members; nowhere by default.
     pub members_file: Option<std::path::PathBuf>,
@@ -93,14 +93,14 @@ impl Cluster {
         Self::start_of(REGIONS.len()).await
     }
 
-    /// Starts a cluster of this many founders.
+    /// Starts a cluster of this many initial members.
     pub async fn start_of(founders: usize) -> Self {
         let mut cluster = Self::of(founders);
         cluster.start_founders().await;
         cluster
     }
 
-    /// Starts the founders, and waits until each votes, and knows the leader and the members.
+    /// Starts the initial members, and waits until each votes, and knows the leader and the members.
     pub async fn start_founders(&mut self) {
         let all: Vec<usize> = (0..self.founders).collect();
         for index in &all {
@@ -110,7 +110,7 @@ impl Cluster {
         // A heartbeat names the leader before the first entry names the members.
         for index in all {
             self.node(index).read_barrier(TIMEOUT).await.unwrap();
-            eventually("the founder votes", || self.node(index).is_undoubted().then_some(())).await;
+            eventually("the bootstrapping node votes", || self.node(index).is_undoubted().then_some(())).await;
         }
     }
 
@@ -118,7 +118,7 @@ impl Cluster {
         Self::of(REGIONS.len())
     }
 
-    /// Prepares a cluster of this many founders.
+    /// Prepares a cluster of this many initial members.
     pub fn of(founders: usize) -> Self {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         drop(tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init());
@@ -318,7 +318,7 @@ impl Cluster {
         self.node(running).introduce(self.bare_client_as(from, to))
     }
 
-    /// Returns such a client, which names neither a founding nor a process.
+    /// Returns such a client, which names neither a bootstrap nor a process.
     pub fn bare_client_as(&self, from: usize, to: usize) -> PeerClient {
         PeerClient::new(self.nodes[to].as_ref().unwrap().inbound[&from].channel())
     }

@@ -255,7 +255,7 @@ async fn a_follower_that_has_applied_an_entry_of_its_first_leader_reports_no_obs
             }
             sleep(Duration::from_millis(5)).await;
         }
-        assert!(checks > 0, "the cluster was not founded");
+        assert!(checks > 0, "the cluster was not bootstrapped");
     }
 }
 

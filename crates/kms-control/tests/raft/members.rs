@@ -75,11 +75,11 @@ fn new_member(cluster: &Cluster, index: usize) -> NewMember {
     NewMember { node_id: member.node_id, region: member.region, address: member.address, witness }
 }
 
-/// Starts this many founders and waits until the control log names them.
-async fn founded(count: usize) -> Cluster {
+/// Starts this many initial members and waits until the control log names them.
+async fn bootstrapped(count: usize) -> Cluster {
     let cluster = Cluster::start_of(count).await;
     let recorded = || (0..count).all(|index| cluster.node(index).members().len() == count).then_some(());
-    eventually("the founders are recorded", recorded).await;
+    eventually("the initial members are recorded", recorded).await;
     cluster
 }
 
@@ -125,7 +125,7 @@ async fn stops_permanently(cluster: &mut Cluster, index: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn two_members_become_three_and_then_four_under_writes() {
-    let mut cluster = founded(2).await;
+    let mut cluster = bootstrapped(2).await;
     cluster.register(0, 1).await;
     let writer = Writer::start(&cluster, 0);
     for new in [2, 3] {
@@ -138,7 +138,7 @@ async fn two_members_become_three_and_then_four_under_writes() {
     let level = || Some(cluster.node(0).members().remove(3)).filter(|it| it.reached == Some(it.last_log));
     let status = eventually("the new member has confirmed the last entry", level).await;
     assert_eq!(status.entry.standing, MemberStanding::Present);
-    // The configuration of the founders names two members. Restarted, they still know all four.
+    // The configuration of the initial members names two members. Restarted, they still know all four.
     for index in [0, 1] {
         cluster.kill(index).await;
     }
@@ -155,7 +155,7 @@ async fn a_new_member_catches_up_from_a_snapshot() {
     let mut cluster = Cluster::new();
     cluster.snapshot_log_entries = 32;
     cluster.start_founders().await;
-    eventually("the founders are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
+    eventually("the initial members are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
     for number in 1..=150 {
         cluster.register(0, number).await;
     }
@@ -198,7 +198,7 @@ async fn replicate(cluster: &Cluster, from: usize, to: usize, count: usize) {
 }
 
 async fn a_member_is_removed(leads: bool) {
-    let mut cluster = founded(3).await;
+    let mut cluster = bootstrapped(3).await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     let removed = if leads { leader } else { (leader + 1) % 3 };
     let rest: Vec<usize> = (0..3).filter(|index| *index != removed).collect();
@@ -245,7 +245,7 @@ async fn a_leader_is_removed_after_its_replicas() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dead_member_is_removed_and_stops_when_it_returns() {
-    let mut cluster = founded(3).await;
+    let mut cluster = bootstrapped(3).await;
     cluster.register(0, 1).await;
     cluster.kill(2).await;
     let writer = Writer::start(&cluster, 0);
@@ -259,7 +259,7 @@ async fn a_dead_member_is_removed_and_stops_when_it_returns() {
 
 #[tokio::test(start_paused = true)]
 async fn of_two_members_either_can_be_removed() {
-    let mut cluster = founded(2).await;
+    let mut cluster = bootstrapped(2).await;
     let leader = cluster.leader_among(&[0, 1]).await;
     let rest = 1 - leader;
     change(&cluster, rest, remove(leader)).await;
@@ -280,7 +280,7 @@ async fn of_two_members_either_can_be_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_node_replaces_a_dead_one() {
-    let mut cluster = founded(3).await;
+    let mut cluster = bootstrapped(3).await;
     cluster.register(0, 1).await;
     cluster.register(2, 1).await;
     replicate(&cluster, 0, 2, 1).await;
@@ -305,7 +305,7 @@ async fn a_new_node_replaces_a_dead_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_was_away_finds_the_others_replaced() {
-    let mut cluster = founded(3).await;
+    let mut cluster = bootstrapped(3).await;
     cluster.register(2, 1).await;
     cluster.same_state(&[0, 1, 2]).await;
     cluster.kill(2).await;
@@ -333,7 +333,7 @@ async fn a_member_that_was_away_finds_the_others_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_of_the_leader_interrupts_no_change_of_the_members() {
-    let mut cluster = founded(3).await;
+    let mut cluster = bootstrapped(3).await;
     cluster.register(0, 1).await;
     for moment in [0, 30, 120].map(Duration::from_millis) {
         let new = cluster.prepare(region(3), RegionRole::Full);
@@ -361,7 +361,7 @@ async fn crash_leader(cluster: &mut Cluster, indices: &[usize]) {
 
 #[tokio::test(start_paused = true)]
 async fn a_witness_joins_votes_and_leaves() {
-    let mut cluster = founded(2).await;
+    let mut cluster = bootstrapped(2).await;
     let witness = cluster.prepare(region(2), RegionRole::Witness);
     join(&mut cluster, 0, witness).await;
     voters_are(&cluster, &[0, 1, witness]).await;
@@ -391,7 +391,7 @@ async fn grow(cluster: &mut Cluster, present: &mut Vec<usize>, regions: std::ops
 #[tokio::test(start_paused = true)]
 async fn founders_with_empty_disks_join_members_that_their_configuration_lacks() {
     for (founders, size) in [(1, 3), (2, 5)] {
-        let mut cluster = founded(founders).await;
+        let mut cluster = bootstrapped(founders).await;
         let mut all: Vec<usize> = (0..founders).collect();
         cluster.register(0, 7).await;
         grow(&mut cluster, &mut all, founders..size).await;
@@ -403,18 +403,18 @@ async fn founders_with_empty_disks_join_members_that_their_configuration_lacks()
             cluster.start_node(index).await;
         }
         assert_eq!(crate::harness::registered(&*cluster.same_state(&all).await, 0), 7);
-        eventually("the founder votes", || cluster.node(0).is_undoubted().then_some(())).await;
+        eventually("the bootstrapping node votes", || cluster.node(0).is_undoubted().then_some(())).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_founder_that_is_cut_off_remembers_the_members_and_founds_nothing() {
+async fn a_founder_that_is_cut_off_remembers_the_members_and_bootstraps_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("members");
     let mut cluster = Cluster::of(1);
     cluster.members_file = Some(file.clone());
     cluster.start_node(0).await;
-    eventually("the founder is recorded", || (cluster.node(0).members().len() == 1).then_some(())).await;
+    eventually("the bootstrapping node is recorded", || (cluster.node(0).members().len() == 1).then_some(())).await;
     cluster.register(0, 7).await;
     assert!(!file.exists(), "the configuration names all members");
     grow(&mut cluster, &mut vec![0], 1..3).await;
@@ -436,7 +436,7 @@ async fn a_founder_that_is_cut_off_remembers_the_members_and_founds_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_rejoins_after_all_regions_that_it_knows_have_left() {
-    let mut cluster = founded(3).await;
+    let mut cluster = bootstrapped(3).await;
     cluster.register(2, 7).await;
     cluster.same_state(&[0, 1, 2]).await;
     cluster.kill(2).await;
@@ -461,7 +461,7 @@ async fn a_node_rejoins_after_all_regions_that_it_knows_have_left() {
 
 #[tokio::test(start_paused = true)]
 async fn a_second_cluster_of_the_same_name_does_not_mix_with_the_first() {
-    let mut cluster = founded(1).await;
+    let mut cluster = bootstrapped(1).await;
     cluster.register(0, 7).await;
     grow(&mut cluster, &mut vec![0], 1..3).await;
     cluster.lose_disk(0).await;

@@ -233,7 +233,7 @@ async fn a_node_that_returns_with_later_terms_follows_the_accepted_copies() {
 #[tokio::test(start_paused = true)]
 async fn no_read_succeeds_on_a_diverged_log_that_is_as_long_as_the_leaders() {
     let mut cluster = start_with_markers().await;
-    eventually("the founders are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
+    eventually("the initial members are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
     let length = leave_the_third_ahead(&mut cluster, 0, 10).await;
     for index in [0, 1] {
         assert!(cluster.node(index).accept_store().await.unwrap());

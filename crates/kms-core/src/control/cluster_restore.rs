@@ -97,7 +97,7 @@ impl ControlState {
 
     /// Returns when the first Region has registered its present keys.
     #[must_use]
-    pub fn founded_at(&self) -> Timestamp {
+    pub fn bootstrapped_at(&self) -> Timestamp {
         self.regions().map(|entry| entry.registered_at).min().unwrap_or_default()
     }
 

@@ -91,7 +91,7 @@ impl SharedChange {
             ControlBody::Identity(IdentityBody::ResealAccessKey { .. } | IdentityBody::ResealSessionKey { .. }) => {
                 return None;
             }
-            // The founder does this automatically, before the cluster has served the IAM API.
+            // The bootstrapping node does this automatically, before the cluster has served the IAM API.
             ControlBody::Identity(IdentityBody::Begin(_)) => return None,
             ControlBody::Identity(IdentityBody::CreateSessionKey { .. }) => Self::CreateSessionKey,
             ControlBody::Identity(_) => Self::ChangePrincipals,

@@ -74,7 +74,7 @@ impl MemberStanding {
 /// Changes of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MembershipBody {
-    /// Records the members that founded the cluster. Has no effect once members are recorded.
+    /// Records the members that bootstrapped the cluster. Has no effect once members are recorded.
     Record(Vec<NewMember>),
     /// Adds a Region.
     Add(NewMember),
@@ -125,7 +125,7 @@ pub enum MembershipBody {
 }
 
 impl ControlState {
-    /// Returns every node that is or was a member, by node number. Empty until the founding members are recorded.
+    /// Returns every node that is or was a member, by node number. Empty until the initial members are recorded.
     pub fn members(&self) -> impl ExactSizeIterator<Item = &Arc<MemberEntry>> {
         self.members.values()
     }

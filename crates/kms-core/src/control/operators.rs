@@ -28,7 +28,7 @@ pub enum OperatorBody {
 pub struct OperatorEntry {
     /// The rights in its certificates.
     pub rights: Rights,
-    /// When it was listed; `None` for the founder.
+    /// When it was listed; `None` for the bootstrapping node.
     pub created_at: Option<Timestamp>,
     /// When it was revoked.
     pub revoked_at: Option<Timestamp>,
@@ -44,7 +44,7 @@ pub struct Operators {
 }
 
 impl Default for Operators {
-    /// Returns the list of a new cluster, which has the founder.
+    /// Returns the list of a new cluster, which has the bootstrapping node.
     fn default() -> Self {
         let founder = OperatorEntry { rights: Rights::Admin, created_at: None, revoked_at: None };
         Self { named: BTreeMap::from([(OperatorName::founder(), founder)]), revoked_serials: BTreeMap::new() }

@@ -9,8 +9,8 @@ use crate::recovery::behind::{Knowledge, change, later_in_log};
 use crate::recovery::legacy::{is_from_replay, migrated_expiries};
 use crate::recovery::lost_versions;
 use crate::recovery::merge::{Cells, Replica, later_replica};
+use crate::recovery::quarantine::{follows_deletion, is_quarantined};
 use crate::recovery::restore::{Addition, Offered};
-use crate::recovery::set_aside::{follows_deletion, is_set_aside};
 use crate::regional::{
     InstallMaterial, KeyRecord, KeyStamps, Lifecycle, NewMaterial, Property, RegionalBody, RegionalState, Removal,
     Stamp,
@@ -53,8 +53,8 @@ pub enum Task {
     Submit(RegionalBody),
     /// Submit a command that destroys something, after a linearisable read that leads to the same task.
     SubmitOnceCertain(RegionalBody),
-    /// Keep the key resource, and submit this command only after the days of [`crate::recovery::set_aside`].
-    SetAside(RegionalBody),
+    /// Keep the key resource, and submit this command only after the days of [`crate::recovery::quarantine`].
+    Quarantine(RegionalBody),
     /// Propose a command to the control log.
     Propose(ControlBody),
     /// Open boxes, install their material, and report those that do not open.
@@ -149,7 +149,7 @@ impl Place<'_> {
         }
         let may_return = |set: &KeySet, record| match step {
             None | Some(Step::DriveRotation(_) | Step::ForgetMaterial(_)) => true,
-            Some(Step::Destroy) => !set.is_held_by(self.region) && is_set_aside(self.region, self.control, record),
+            Some(Step::Destroy) => !set.is_held_by(self.region) && is_quarantined(self.region, self.control, record),
             Some(_) => false,
         };
         if let (Some(set), Some(record)) = (set, record)
@@ -282,7 +282,7 @@ impl Place<'_> {
             Step::Install { materials, complete } => self.install(set?, record?, materials, complete)?,
             Step::ReportReady => match record?.deletion().filter(|it| it.at.is_none() && !self.regional.is_held(it)) {
                 // A former primary has returned, and may lack its replicas. No caller has begun its waiting period.
-                Some(date) => Task::Submit(RegionalBody::HoldDates(vec![date])),
+                Some(date) => Task::Submit(RegionalBody::SuspendDestructions(vec![date])),
                 None => Task::Propose(ControlBody::ReplicaReady { key_id, added_at: holder?.added_at }),
             },
             Step::Reseal { region, materials } => {
@@ -314,14 +314,14 @@ impl Place<'_> {
     fn end_resource(&self, set: Option<&Arc<KeySet>>, record: &KeyRecord) -> Option<Task> {
         let KeyRecord { key_id, created_at, .. } = *record;
         let destroy = RegionalBody::DestroyReplica { key_id, created_at };
-        let is_set_aside = is_set_aside(self.region, self.control, record);
+        let is_quarantined = is_quarantined(self.region, self.control, record);
         let is_allowed = forbidden_step(self.region, self.control, None, &key_id, &Step::CreateResource).is_none();
         let Some((set, holder)) = set.filter(|_| is_allowed).and_then(|set| Some((set, set.holders.get(self.region)?)))
         else {
-            return Some(if is_set_aside { Task::SetAside(destroy) } else { Task::SubmitOnceCertain(destroy) });
+            return Some(if is_quarantined { Task::Quarantine(destroy) } else { Task::SubmitOnceCertain(destroy) });
         };
         let Some(kept) = self.properties(set, holder) else {
-            return (!is_set_aside).then_some(Task::SubmitOnceCertain(destroy));
+            return (!is_quarantined).then_some(Task::SubmitOnceCertain(destroy));
         };
         let Task::Submit(RegionalBody::CreateReplica(mut new)) = self.creation(set, holder, kept.clone()) else {
             return None;
@@ -345,12 +345,12 @@ impl Place<'_> {
             return Some(Task::SubmitOnceCertain(closing));
         }
         let is_changed = self.regional.has_requests_after(record, new.stamps.listed);
-        if !is_set_aside && !is_changed {
+        if !is_quarantined && !is_changed {
             return Some(Task::SubmitOnceCertain(destroy));
         }
         // The resource is usable as soon as it is renewed, so it takes later properties first.
         let cells =
-            returning.or_else(|| is_changed.then(|| Cells::of_successor(record, &kept, &new.stamps, is_set_aside)));
+            returning.or_else(|| is_changed.then(|| Cells::of_successor(record, &kept, &new.stamps, is_quarantined)));
         let later = cells.and_then(|cells| change(self.regional, cells));
         Some(Task::SubmitOnceCertain(later.unwrap_or(RegionalBody::RenewReplica { created_at, new })))
     }

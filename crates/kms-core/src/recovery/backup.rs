@@ -9,7 +9,7 @@ pub use shared::SharedBackup;
 pub use voucher::Vouchers;
 
 use crate::control::{ControlState, Holder, HolderStatus, KeySet};
-use crate::recovery::set_aside::{Boxes, is_set_aside, key_set_of};
+use crate::recovery::quarantine::{Boxes, is_quarantined, key_set_of};
 use crate::regional::{AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, RegionalChange, RegionalState};
 use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -50,7 +50,7 @@ impl KeyBackup {
             let aliases = regional.aliases_of(key_id).filter_map(|name| regional.alias(&record.account, name));
             // A restore needs the key set, which the control state lacks if the key is set aside.
             let implied =
-                || is_set_aside(region, control, record).then(|| key_set_of(region, record, &Boxes::new()).into());
+                || is_quarantined(region, control, record).then(|| key_set_of(region, record, &Boxes::new()).into());
             Self {
                 record: Arc::clone(record),
                 stamps: Some(regional.stamps(record).into_owned()),

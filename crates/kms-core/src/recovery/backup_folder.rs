@@ -60,8 +60,8 @@ impl RegionalBody {
             | Self::DestroyReplica { .. }
             | Self::RenewReplica { .. }
             | Self::DestroyRecorded(_)
-            | Self::HoldDates(_)
-            | Self::ResolveDates(..)
+            | Self::SuspendDestructions(_)
+            | Self::ResolveSuspensions(..)
             | Self::Merge(_)
             | Self::DropTombstones(..)
             | Self::AdmitMaterial

@@ -9,8 +9,10 @@ use crate::control::{ControlState, FormatLevel, Holder, KeySet};
 use crate::reconcile::{Step, next_step};
 use crate::recovery::legacy;
 use crate::recovery::merge::{Cells, KeyCells, Replica};
-use crate::recovery::set_aside::{ended_in, follows_deletion, is_set_aside};
-use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Removal, Stamp};
+use crate::recovery::quarantine::{ended_in, follows_deletion, is_quarantined};
+use crate::regional::{
+    GrantRange, KeyRecord, Property, RegionalBody, RegionalState, Removal, ScheduledDestruction, Stamp,
+};
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +34,7 @@ pub enum Knowledge {
 pub struct Baseline {
     region: RegionName,
     started: Stamp,
-    dates: BTreeSet<KeyDate>,
+    dates: BTreeSet<ScheduledDestruction>,
     /// The key sets, if their copies of properties have no stamps and so show no age.
     unstamped: BTreeMap<KeyId, Arc<KeySet>>,
     /// The latest stamp of the store's multi-Region keys, if its control state had none. Catching up can
@@ -75,7 +77,7 @@ impl Baseline {
                 let destroy = RegionalBody::DestroyReplica { key_id, created_at: record.created_at };
                 // A successor may have to take over requests that this resource has acknowledged.
                 let has_successor = set.is_some_and(|set| set.is_held_by(&self.region));
-                gone.extend((!has_successor && !is_set_aside(&self.region, control, record)).then_some(destroy));
+                gone.extend((!has_successor && !is_quarantined(&self.region, control, record)).then_some(destroy));
             } else if let Some(holder) = set.and_then(|set| set.holders.get(&self.region)) {
                 bases.extend(self.base_of_successor(regional, control, record));
                 later.extend(later_in_log(regional, record, holder));
@@ -149,9 +151,10 @@ fn lacking_tombstones(region: &RegionName, regional: &RegionalState, control: &C
 }
 
 /// Returns the commands that hold dates of a store that may lack changes.
-pub fn hold(regional: &RegionalState, dates: impl IntoIterator<Item = KeyDate>) -> Vec<RegionalBody> {
-    let unheld: Vec<KeyDate> = dates.into_iter().filter(|it| regional.has_date(it) && !regional.is_held(it)).collect();
-    unheld.chunks(ROWS_PER_COMMAND).map(|dates| RegionalBody::HoldDates(dates.into())).collect()
+pub fn hold(regional: &RegionalState, dates: impl IntoIterator<Item = ScheduledDestruction>) -> Vec<RegionalBody> {
+    let unheld: Vec<ScheduledDestruction> =
+        dates.into_iter().filter(|it| regional.has_date(it) && !regional.is_held(it)).collect();
+    unheld.chunks(ROWS_PER_COMMAND).map(|dates| RegionalBody::SuspendDestructions(dates.into())).collect()
 }
 
 /// Returns the merge of the properties that the control log keeps of a key resource, if any of them is later.

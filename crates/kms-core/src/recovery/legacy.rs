@@ -3,8 +3,8 @@
 //! This module is the border of recovery. Other modules call it where such data can arrive, and deal only with stamps and
 //! lineages themselves. A node supplies the facts in `storage/legacy_store.rs` and `backup_folder/legacy_copy.rs`.
 //!
-//! **These rules are frozen.** Their tests must keep passing, and they get no further cases. docs/earlier-versions.md lists
-//! their known limits.
+//! **These rules are frozen.** Their tests must keep passing, and they get no further cases.
+//! CHANGELOG.md#data-of-earlier-versions lists their known limits.
 //!
 //! | module | the data lacks | rule |
 //! | --- | --- | --- |

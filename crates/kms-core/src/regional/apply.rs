@@ -3,12 +3,12 @@
 mod alias;
 mod deletion;
 mod grant;
-mod held;
 mod import;
 mod material;
 mod merge;
 mod renew;
 mod stamps;
+mod suspended;
 
 use super::{
     CreateKey, CreateReplica, KeyRecord, KeyStamps, LastUse, Lifecycle, LocalMaterial, RegionalApplied, RegionalBody,
@@ -108,8 +108,8 @@ impl RegionalState {
             RegionalBody::DestroyReplica { key_id, created_at } => self.destroy_replica(key_id, *created_at),
             RegionalBody::RenewReplica { created_at, new } => self.renew_replica(*created_at, new),
             RegionalBody::DestroyRecorded(key_id) => self.destroy_recorded(key_id),
-            RegionalBody::HoldDates(dates) => Ok(self.hold_dates(dates)),
-            RegionalBody::ResolveDates(dates, resolution) => self.resolve_dates(dates, *resolution),
+            RegionalBody::SuspendDestructions(dates) => Ok(self.suspend_destructions(dates)),
+            RegionalBody::ResolveSuspensions(dates, resolution) => self.resolve_suspensions(dates, *resolution),
             RegionalBody::Merge(body) => self.merge(body),
             RegionalBody::DropTombstones(before, _) => Ok(self.drop_tombstones(*before)),
             RegionalBody::AdmitMaterial => Ok(Vec::new()),

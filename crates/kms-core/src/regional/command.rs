@@ -1,6 +1,6 @@
 //! The commands of the regional log.
 
-use super::{KeyDate, KeyStamps, LastUse, NewGrant, Removal, Resolution};
+use super::{KeyStamps, LastUse, NewGrant, Removal, Resolution, ScheduledDestruction};
 use crate::RotationSchedule;
 use crate::disable::DisableOrder;
 use crate::recovery::merge::Cells;
@@ -148,9 +148,9 @@ pub enum RegionalBody {
     /// Destroys a single-Region key that the control log has on record as destroyed, in the same way.
     DestroyRecorded(KeyId),
     /// Holds dates of a store that may lack changes. Skips those that the keys no longer have.
-    HoldDates(Vec<KeyDate>),
+    SuspendDestructions(Vec<ScheduledDestruction>),
     /// Carries out an operator's decision about held dates.
-    ResolveDates(BTreeSet<KeyDate>, Resolution),
+    ResolveSuspensions(BTreeSet<ScheduledDestruction>, Resolution),
     /// Merges what another source knows into the store; see [`crate::recovery::merge`].
     Merge(Box<Merge>),
     /// Drops tombstones from before this time, or as many of them as fit into one batch. It lists those of grants.
@@ -220,8 +220,8 @@ impl RegionalBody {
             | Self::DropTombstones(..)
             | Self::AdmitMaterial
             | Self::DestroyRecorded(_)
-            | Self::HoldDates(_)
-            | Self::ResolveDates(..)
+            | Self::SuspendDestructions(_)
+            | Self::ResolveSuspensions(..)
             | Self::ForgetDestroyed(_) => Vec::new(),
         }
     }
@@ -239,7 +239,7 @@ impl RegionalBody {
     /// operator's request, and a stamp from the future would outrank the requests that follow.
     #[must_use]
     pub const fn needs_early_stamp(&self) -> bool {
-        matches!(self, Self::ResolveDates(..))
+        matches!(self, Self::ResolveSuspensions(..))
     }
 }
 

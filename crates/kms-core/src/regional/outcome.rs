@@ -1,6 +1,8 @@
 //! The results of a regional command.
 
-use super::{AliasRecord, GrantRecord, KeyDate, KeyRecord, KeyStamps, LastUse, NewMaterial, Removal, Stamp};
+use super::{
+    AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, NewMaterial, Removal, ScheduledDestruction, Stamp,
+};
 use crate::StateFault;
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId};
 use std::sync::Arc;
@@ -134,7 +136,7 @@ pub enum RegionalChange {
     /// Deletes this record.
     DeleteUnreported(KeyId),
     /// Holds a date that the store had when it was found to be a copy.
-    PutHeldDate(KeyDate),
+    PutSuspension(ScheduledDestruction),
     /// Ends the hold.
-    DeleteHeldDate(KeyDate),
+    DeleteSuspension(ScheduledDestruction),
 }

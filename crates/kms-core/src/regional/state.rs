@@ -7,8 +7,8 @@ pub use loader::RegionalLoader;
 use super::deadlines::Deadlines;
 use super::grants::Grants;
 use super::{
-    AliasRecord, GrantPrincipal, GrantRecord, KeyDate, KeyRecord, KeyStamps, LastUse, Property, RegionalChange,
-    Removal, Stamp,
+    AliasRecord, GrantPrincipal, GrantRecord, KeyRecord, KeyStamps, LastUse, Property, RegionalChange, Removal,
+    ScheduledDestruction, Stamp,
 };
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
 use std::borrow::Cow;
@@ -35,7 +35,7 @@ pub struct RegionalState {
     /// Destroyed single-Region keys that the control log does not have on record yet.
     unreported: BTreeSet<KeyId>,
     /// Dates that destroy nothing, because a change that the store lacks may have lifted them.
-    held: BTreeSet<KeyDate>,
+    held: BTreeSet<ScheduledDestruction>,
     /// Number of keys by account; derived from the keys.
     key_counts: BTreeMap<AccountId, usize>,
     /// Number of keys by key policy; derived from the keys.
@@ -245,7 +245,7 @@ impl RegionalState {
 
     /// Returns every scheduled deletion and every expiry, without reading single-Region keys that have none.
     #[must_use]
-    pub fn dates(&self) -> BTreeSet<KeyDate> {
+    pub fn dates(&self) -> BTreeSet<ScheduledDestruction> {
         let deleted = self.deadlines.deletions.iter().map(|(_, key_id)| key_id);
         let expiring = self.deadlines.expiries.iter().map(|(_, key_id, _)| key_id);
         let keys = deleted.chain(expiring).chain(self.multi_region_keys());
@@ -263,7 +263,7 @@ impl RegionalState {
     #[must_use]
     pub fn next_deletion(&self) -> Option<(Timestamp, KeyId)> {
         let is_ahead = |(at, key_id): &&(Timestamp, KeyId)| {
-            let date = KeyDate { key_id: *key_id, material_id: None, at: Some(*at) };
+            let date = ScheduledDestruction { key_id: *key_id, material_id: None, at: Some(*at) };
             !self.is_held(&date) && self.has_date(&date)
         };
         let lists = [&self.deadlines.deletions, &self.deadlines.set_deletions];
@@ -271,7 +271,7 @@ impl RegionalState {
     }
 
     /// Returns the held dates by key, starting after `after`.
-    pub fn held_dates(&self, after: Option<KeyDate>) -> impl Iterator<Item = &KeyDate> {
+    pub fn held_dates(&self, after: Option<ScheduledDestruction>) -> impl Iterator<Item = &ScheduledDestruction> {
         use std::ops::Bound;
         let held = self.held.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
         // Earlier versions change dates without ending their holds.
@@ -279,13 +279,13 @@ impl RegionalState {
     }
 
     /// Returns the held expiries by key. It does not look up the keys of held deletions, of which there can be many.
-    pub(crate) fn held_expiries(&self) -> impl Iterator<Item = &KeyDate> {
+    pub(crate) fn held_expiries(&self) -> impl Iterator<Item = &ScheduledDestruction> {
         self.held.iter().filter(|date| date.material_id.is_some() && self.has_date(date))
     }
 
     /// Returns whether a date is held.
     #[must_use]
-    pub fn is_held(&self, date: &KeyDate) -> bool {
+    pub fn is_held(&self, date: &ScheduledDestruction) -> bool {
         self.held.contains(date)
     }
 
@@ -296,13 +296,13 @@ impl RegionalState {
     }
 
     /// Returns whether a key has this date.
-    pub(crate) fn has_date(&self, date: &KeyDate) -> bool {
+    pub(crate) fn has_date(&self, date: &ScheduledDestruction) -> bool {
         self.key(&date.key_id).is_some_and(|record| record.dates().any(|own| own == *date))
     }
 
     /// Returns the held dates of one key.
-    pub(super) fn holds_of(&self, key_id: &KeyId) -> impl Iterator<Item = &KeyDate> {
-        let first = KeyDate { key_id: *key_id, material_id: None, at: None };
+    pub(super) fn holds_of(&self, key_id: &KeyId) -> impl Iterator<Item = &ScheduledDestruction> {
+        let first = ScheduledDestruction { key_id: *key_id, material_id: None, at: None };
         self.held.range(first..).take_while(move |date| date.key_id == first.key_id)
     }
 
@@ -331,7 +331,7 @@ impl RegionalState {
     pub fn expiries_due(&self, now: Timestamp) -> impl Iterator<Item = (KeyId, KeyMaterialId)> {
         let passed = self.deadlines.expiries.iter().take_while(move |(due, _, _)| *due <= now);
         let passed = passed.filter(|&&(at, key_id, material_id)| {
-            !self.is_held(&KeyDate { key_id, material_id: Some(material_id), at: Some(at) })
+            !self.is_held(&ScheduledDestruction { key_id, material_id: Some(material_id), at: Some(at) })
         });
         passed.map(|(_, key_id, material_id)| (*key_id, *material_id))
     }
@@ -393,10 +393,10 @@ impl RegionalState {
             RegionalChange::DeleteUnreported(key_id) => {
                 self.unreported.remove(key_id);
             }
-            RegionalChange::PutHeldDate(date) => {
+            RegionalChange::PutSuspension(date) => {
                 self.held.insert(*date);
             }
-            RegionalChange::DeleteHeldDate(date) => {
+            RegionalChange::DeleteSuspension(date) => {
                 self.held.remove(date);
             }
             RegionalChange::PutMaterial(..) | RegionalChange::DeleteMaterial(..) => {}
@@ -414,7 +414,7 @@ impl RegionalState {
         let removals = self.removals().map(|(removal, stamp)| RegionalChange::PutRemoval(removal.clone(), stamp));
         let stamps = stamps.chain(removals).chain(self.unstamped_until.map(RegionalChange::PutUnstampedUntil));
         let unreported = self.unreported.iter().map(|key_id| RegionalChange::PutUnreported(*key_id));
-        let held = self.held.iter().map(|date| RegionalChange::PutHeldDate(*date));
+        let held = self.held.iter().map(|date| RegionalChange::PutSuspension(*date));
         keys.chain(aliases).chain(grants).chain(uses).chain(unreported).chain(held).chain(stamps)
     }
 

@@ -15,8 +15,8 @@ pub struct Condition {
     pub is_log_stopped: bool,
     /// How its partition differs from that of the other Regions.
     pub partition_fault: Option<String>,
-    /// The Regions that it refuses, because they belong to another founding.
-    pub of_other_founding: Vec<String>,
+    /// The Regions that it refuses, because they belong to another bootstrap.
+    pub of_other_bootstrap: Vec<String>,
     /// The Regions in whose name a second node calls it.
     pub cloned_regions: Vec<String>,
     /// The format level of its data, if that is below the floor although it has caught up.
@@ -201,7 +201,8 @@ pub struct Folder {
     pub waits: bool,
     /// Whether it has files of this cluster that the store lacks.
     pub has_unmerged_files: bool,
-    /// Whether it has files of a lost cluster: one that this installation had founded before, or that this one is restored from.
+    /// Whether it has files of a lost cluster: one that this installation had bootstrapped before, or that this one is
+    /// restored from.
     pub has_lost_cluster: bool,
     /// Generations that another node with the Region's keys has begun while this one was writing the folder.
     pub of_second_writer: Vec<String>,

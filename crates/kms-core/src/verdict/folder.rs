@@ -1,6 +1,6 @@
 //! The findings about a Region's backup folder, and about changes that its store lacks.
 
-use super::{Condition, Finding, Folder, Impact, Missing, Start};
+use super::{Condition, Finding, Folder, Impact, Missing, Start, Trust};
 
 /// Most lost changes that a finding names.
 const CHANGES_NAMED: usize = 20;
@@ -103,6 +103,10 @@ fn incomplete(condition: &Condition) -> Option<Finding> {
 }
 
 fn way_to_complete(condition: &Condition, folder: &Folder) -> String {
+    // The former root key opens the folder, so nothing must be given up yet.
+    if condition.trust == Trust::NewSealingKey {
+        return format!("Resolve the finding {} first.", Finding::NEW_KEYS);
+    }
     if folder.read_fault.is_some() {
         return "Make the files of the folder readable.".to_owned();
     }

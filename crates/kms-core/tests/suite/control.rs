@@ -8,6 +8,7 @@ mod copies;
 mod directory;
 mod earlier_versions;
 mod failover;
+mod fairness;
 mod fingerprints;
 mod format_level;
 mod imports;
@@ -19,13 +20,12 @@ mod names;
 mod operators;
 mod positions;
 mod proposers;
+mod quarantine;
 mod ready;
 mod recovery;
 mod residency;
 mod roles;
 mod session_keys;
-mod set_aside;
-mod turns;
 mod withdrawals;
 
 use kms_core::control::{

@@ -21,7 +21,7 @@ const FAULTS: [(Fault, &str, Impact); 45] = [
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
     (|it| folder(it).prevents_founding = true, "not-founded", Impact::Unready),
-    (|it| it.of_other_founding = vec![why()], "other-founding", Impact::Unhealthy),
+    (|it| it.of_other_bootstrap = vec![why()], "other-founding", Impact::Unhealthy),
     (|it| it.distrust = Some(Distrust::OlderStore(why())), "no-vote", Impact::Unhealthy),
     (|it| it.distrust = Some(Distrust::Diverged(why())), "no-vote", Impact::Unready),
     (|it| it.trust = Trust::NewSealingKey, "new-keys", Impact::Unready),
@@ -101,6 +101,13 @@ fn the_worst_finding_comes_first() {
 fn nothing_is_given_up_that_only_needs_other_permissions() {
     let found = findings(&after(&[|it| folder(it).lacks_changes = true, |it| folder(it).read_fault = Some(why())]));
     assert!(found.len() == 2 && !found.iter().any(|it| it.next_step.contains("stop-waiting")), "{found:?}");
+}
+
+#[test]
+fn nothing_is_given_up_that_only_needs_the_former_root_key() {
+    let found = findings(&after(&[|it| folder(it).lacks_changes = true, |it| it.trust = Trust::NewSealingKey]));
+    assert!(found.len() == 2 && !found.iter().any(|it| it.next_step.contains("stop-waiting")), "{found:?}");
+    assert!(found[0].next_step.starts_with("Stop its node, put the former root key back"), "{found:?}");
 }
 
 #[test]

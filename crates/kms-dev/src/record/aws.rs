@@ -12,7 +12,7 @@ use kms_aws::SignedRequest;
 const OTHER: &str = "other operations";
 /// Calls with this user agent only check whether a Region answers, and do not count as a program's.
 const PROBE: &str = "meridian-probe";
-/// The door of the agent adds the index of each call in this header, and the agent passes it on to the Regions.
+/// The proxy of the agent adds the index of each call in this header, and the agent passes it on to the Regions.
 pub(crate) const CALL_HEADER: &str = "x-meridian-dev-call";
 
 /// Returns the operation that `X-Amz-Target` names, or `Action` in a form or a query.

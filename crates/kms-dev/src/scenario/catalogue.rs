@@ -59,22 +59,26 @@ impl Catalogue {
         aliases.find(|(_, key_id)| *key_id == name).map_or(name, |(alias, _)| alias)
     }
 
-    /// Returns why no other Region finds the key that has this name at `home`.
-    pub(super) fn obstacle(&self, name: &str, home: &RegionName) -> Option<Cause> {
-        let at_home = self.0.get(home)?;
-        let key_id = at_home.aliases.get(name).or_else(|| at_home.keys.get(name))?;
+    /// Returns why no other Region finds the key that has this name at `local`.
+    pub(super) fn obstacle(&self, name: &str, local: &RegionName) -> Option<Cause> {
+        let local_answer = self.0.get(local)?;
+        let key_id = local_answer.aliases.get(name).or_else(|| local_answer.keys.get(name))?;
 
         let replicas: Vec<_> =
-            self.0.iter().filter(|(region, other)| *region != home && other.keys.contains(key_id)).collect();
+            self.0.iter().filter(|(region, other)| *region != local && other.keys.contains(key_id)).collect();
         let Some((region, _)) = replicas.first() else {
             let key = self.label(name).to_owned();
-            return Some(Cause::NoReplica { key, home: home.to_string(), is_multi_region: key_id.starts_with("mrk-") });
+            return Some(Cause::NoReplica {
+                key,
+                local: local.to_string(),
+                is_multi_region: key_id.starts_with("mrk-"),
+            });
         };
 
         let is_found = name == key_id || replicas.iter().any(|(_, other)| other.aliases.get(name) == Some(key_id));
         (!is_found).then(|| Cause::AliasDiffers {
             alias: name.to_owned(),
-            home: home.to_string(),
+            local: local.to_string(),
             region: region.to_string(),
         })
     }

@@ -1,4 +1,4 @@
-//! Finds the program's connections that wait for a Region. No door sees them, so this polls Linux's table of sockets.
+//! Finds the program's connections that wait for a Region. No proxy sees them, so this polls Linux's table of sockets.
 
 use super::observed::Observed;
 use crate::record::Record;

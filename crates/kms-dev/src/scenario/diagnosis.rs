@@ -32,17 +32,17 @@ impl From<Cause> for Diagnosis {
     }
 }
 
-/// Explains a lost request, which `home` would have served.
+/// Explains a lost request, which `local` would have served.
 pub(super) fn of_loss(
     loss: Loss,
     request: &Request<'_>,
-    home: &RegionName,
+    local: &RegionName,
     catalogue: &Catalogue,
     limit: Duration,
 ) -> Diagnosis {
     let failure = format!("One of the job's identical calls failed in {}", request.first.region);
     match loss {
-        Loss::Unserved => of_unserved(request, home, catalogue, limit),
+        Loss::Unserved => of_unserved(request, local, catalogue, limit),
         Loss::FewerSuccesses => Diagnosis::new(
             format!("{failure}, and that run had fewer successes than a run without a failure."),
             "Repeat a failed call in another Region. If the runs differ in their work, give each record its own encryption context.",
@@ -70,7 +70,7 @@ pub(super) fn of_connection(wait: &Wait, limit: Duration) -> Diagnosis {
 }
 
 /// Explains a request that was not served in time. The key comes first, because no change of the program helps then.
-fn of_unserved(request: &Request<'_>, home: &RegionName, catalogue: &Catalogue, limit: Duration) -> Diagnosis {
+fn of_unserved(request: &Request<'_>, local: &RegionName, catalogue: &Catalogue, limit: Duration) -> Diagnosis {
     let last = request.last();
     let region = &request.first.region;
     let within = in_words(limit);
@@ -80,7 +80,7 @@ fn of_unserved(request: &Request<'_>, home: &RegionName, catalogue: &Catalogue, 
         let cause = format!("{region} throttled the call, and no repetition was seen.");
         return Diagnosis::new(cause, "Let the SDK retry, or repeat the call in another Region.");
     }
-    if let Some(cause) = request.first.usage.keys.iter().find_map(|key| catalogue.obstacle(key, home)) {
+    if let Some(cause) = request.first.usage.keys.iter().find_map(|key| catalogue.obstacle(key, local)) {
         return cause.into();
     }
 
@@ -88,13 +88,13 @@ fn of_unserved(request: &Request<'_>, home: &RegionName, catalogue: &Catalogue, 
         let repair = "Give the client a shorter timeout, and then call another Region. The agent (--agent) does both.";
         return Diagnosis::new(format!("A call to {region} hung for more than {within}."), repair);
     }
-    for call in request.calls().filter(|call| call.has_failed() && call.answered_by != *home) {
+    for call in request.calls().filter(|call| call.has_failed() && call.answered_by != *local) {
         if let Some(code) = &call.refusal_to_agent {
             return Cause::Refused { region: call.answered_by.to_string(), code: code.to_string() }.into();
         }
     }
     if let Outcome::Refused(error) = &last.outcome
-        && (request.length() <= limit || last.answered_by != *home)
+        && (request.length() <= limit || last.answered_by != *local)
     {
         return Cause::Refused { region: last.answered_by.to_string(), code: error.code.clone() }.into();
     }

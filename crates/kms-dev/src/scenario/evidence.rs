@@ -162,7 +162,7 @@ fn uses_only_shared_endpoint(region: &str, seen: &Observed) -> bool {
     let mut calls =
         seen.work().into_iter().filter(|call| call.leg != Leg::ToAgent && call.region.as_str() == region).peekable();
     let has_waited = seen.waits.iter().any(|wait| wait.region == region);
-    !has_waited && calls.peek().is_some() && calls.all(|call| call.leg == Leg::ToFrontDoor)
+    !has_waited && calls.peek().is_some() && calls.all(|call| call.leg == Leg::ToSharedEndpoint)
 }
 
 /// Returns why the run says nothing about an action.

@@ -6,7 +6,7 @@
 use super::connections::Wait;
 use super::observed::Observed;
 use super::refusals::Baseline;
-use super::requests::{Request, ResolvedUse, resolved_use};
+use super::requests::{Request, ResolvedKeyUse, resolved_use};
 use super::{Mode, Scenario};
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -150,12 +150,12 @@ fn compare_runs<'a>(judged: &mut [Judged<'a>], requests: &[Request<'a>], seen: &
     let work = || requests.iter().filter(|request| !request.is_health_check()).flat_map(Request::calls);
     let disturbed: BTreeSet<u32> = work().filter(|call| call.has_failed()).map(|call| call.run).collect();
 
-    let mut successes: BTreeMap<(u32, ResolvedUse<'_>), usize> = BTreeMap::new();
+    let mut successes: BTreeMap<(u32, ResolvedKeyUse<'_>), usize> = BTreeMap::new();
     for call in work().filter(|call| call.has_succeeded()) {
         *successes.entry((call.run, resolved_use(call, &seen.catalogue))).or_default() += 1;
     }
 
-    let mut usual: BTreeMap<ResolvedUse<'_>, usize> = BTreeMap::new();
+    let mut usual: BTreeMap<ResolvedKeyUse<'_>, usize> = BTreeMap::new();
     for ((run, usage), count) in &successes {
         if !disturbed.contains(run) && !stopped.contains(run) {
             let most = usual.entry(usage.clone()).or_default();

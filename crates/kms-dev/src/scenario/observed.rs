@@ -125,24 +125,24 @@ impl Observed {
 
     /// Returns the Region of the first call, and whether the program has returned there.
     pub(super) fn came_back(&self) -> Option<(&RegionName, Return)> {
-        let home = &self.calls.first()?.region;
-        if self.calls.iter().all(|call| call.region == *home) {
-            return Some((home, Return::NeverLeft));
+        let local = &self.calls.first()?.region;
+        if self.calls.iter().all(|call| call.region == *local) {
+            return Some((local, Return::NeverLeft));
         }
 
         let healed = self.faults.iter().flatten().map(|period| period.end).max().unwrap_or_default();
-        let back = self.to_regions().find(|call| call.began >= healed && call.region == *home && call.has_succeeded());
-        Some((home, back.map_or(Return::NotYet, |call| Return::After(call.ended.saturating_sub(healed)))))
+        let back = self.to_regions().find(|call| call.began >= healed && call.region == *local && call.has_succeeded());
+        Some((local, back.map_or(Return::NotYet, |call| Return::After(call.ended.saturating_sub(healed)))))
     }
 
     pub(super) fn return_in_words(&self) -> String {
         match self.came_back() {
             None => "It made no call.".to_owned(),
-            Some((home, Return::NeverLeft)) => format!("It never left {home}."),
-            Some((home, Return::After(time))) => {
-                format!("It was back in {home} {} after the last fault.", seconds(time))
+            Some((local, Return::NeverLeft)) => format!("It never left {local}."),
+            Some((local, Return::After(time))) => {
+                format!("It was back in {local} {} after the last fault.", seconds(time))
             }
-            Some((home, Return::NotYet)) => format!("It was not back in {home} at the end."),
+            Some((local, Return::NotYet)) => format!("It was not back in {local} at the end."),
         }
     }
 }

@@ -7,7 +7,7 @@ use super::requests::Request;
 use super::{Action, Scenario, Timed};
 use crate::chaos_socket::ChaosRequest;
 use crate::record::{Call, Leg, Outcome};
-use kms_failover::Use;
+use kms_failover::KeyUse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -26,11 +26,11 @@ pub(super) struct Baseline<'a> {
     first_change: Option<Duration>,
     faults: &'a [Timed],
     /// The encryption contexts with which a use got an error code.
-    refused: BTreeMap<(&'a Use, &'a str), BTreeSet<u64>>,
+    refused: BTreeMap<(&'a KeyUse, &'a str), BTreeSet<u64>>,
     /// The uses and encryption contexts that have succeeded.
-    served: BTreeSet<(&'a Use, u64)>,
+    served: BTreeSet<(&'a KeyUse, u64)>,
     /// The uses and digests of calls that may have taken effect without an answer.
-    unanswered: BTreeSet<(&'a Use, u64)>,
+    unanswered: BTreeSet<(&'a KeyUse, u64)>,
 }
 
 impl<'a> Baseline<'a> {

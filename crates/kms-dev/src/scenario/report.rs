@@ -9,8 +9,8 @@ pub use directory::ReportDirectory;
 pub use summary::Summary;
 
 use super::answers::Answer;
+use super::key_uses::KeyUseStatistics;
 use super::observed::{Observed, Return};
-use super::uses::UseFigures;
 use super::verdict::{self, Judgement};
 use super::{Scenario, Subject};
 use crate::record::Outcome;
@@ -64,7 +64,7 @@ pub struct Report {
     lost_requests: usize,
     /// Always 0. The members of a released report stay.
     doubtful_requests: usize,
-    uses: Vec<UseFigures>,
+    uses: Vec<KeyUseStatistics>,
     probe: Option<ProbeFigures>,
     /// The command of the check.
     check: Option<String>,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A caller, an operation and its keys, whichever of their names a call has.
-pub(super) type ResolvedUse<'a> = (&'a str, &'static str, Vec<&'a str>);
+pub(super) type ResolvedKeyUse<'a> = (&'a str, &'static str, Vec<&'a str>);
 
 /// A call with its repetitions.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ impl<'a> Request<'a> {
 }
 
 /// Returns the use of a call, with a key ID in place of each alias.
-pub(super) fn resolved_use<'a>(call: &'a Call, catalogue: &'a Catalogue) -> ResolvedUse<'a> {
+pub(super) fn resolved_use<'a>(call: &'a Call, catalogue: &'a Catalogue) -> ResolvedKeyUse<'a> {
     (&call.usage.caller, call.usage.operation, call.usage.keys.iter().map(|name| catalogue.resolve(name)).collect())
 }
 

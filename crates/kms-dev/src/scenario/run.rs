@@ -4,7 +4,7 @@ use super::catalogue::Catalogue;
 use super::evidence::Lack;
 use super::observed::Observed;
 use super::subject::{Cues, Runner, WAIT_MAX};
-use super::{Action, Mode, Report, Scenario, Subject, Timed, connections, uses};
+use super::{Action, Mode, Report, Scenario, Subject, Timed, connections, key_uses};
 use crate::chaos_socket::{self, ChaosReply, ChaosRequest};
 use crate::environment::Environment;
 use crate::faults::in_words;
@@ -64,8 +64,8 @@ pub async fn conduct(
         record.name_caller(access_key, format!("user/{name}"));
     }
 
-    let mut doors = JoinSet::new();
-    let addresses = open_doors(running, conditions.agent, &mut doors).await?;
+    let mut proxies = JoinSet::new();
+    let addresses = open_proxies(running, conditions.agent, &mut proxies).await?;
     let environment = (conditions.environment)(&addresses)?;
 
     let seen = Mutex::new(Observed { faults: vec![None; scenario.faults.len()], ..Observed::default() });
@@ -110,8 +110,8 @@ pub async fn conduct(
     Ok(Report::of(scenario, &regions, subject, &seen, journal.steps()))
 }
 
-/// Opens the doors that only a scenario has. Returns the cluster's addresses as the program gets them.
-async fn open_doors(
+/// Opens the proxies that only a scenario has. Returns the cluster's addresses as the program gets them.
+async fn open_proxies(
     running: &Running,
     agent: Option<SocketAddr>,
     tasks: &mut JoinSet<()>,
@@ -121,7 +121,7 @@ async fn open_doors(
         region.grpc = running.routes.open_grpc(&running.cluster, region, tasks).await?.to_string();
     }
     if let Some(agent) = agent {
-        addresses.front_door = running.cluster.url(running.routes.open_for_agent(agent, tasks).await?);
+        addresses.shared_endpoint = running.cluster.url(running.routes.open_for_agent(agent, tasks).await?);
     }
     Ok(addresses)
 }
@@ -233,7 +233,7 @@ impl Run<'_> {
 
         let catalogue = self.runner.seen.lock().catalogue.clone();
         let deadline =
-            || self.runner.record.read(|calls| uses::last_deadline(self.scenario, calls, &catalogue, steps_ended));
+            || self.runner.record.read(|calls| key_uses::last_deadline(self.scenario, calls, &catalogue, steps_ended));
         while deadline().is_some_and(|deadline| self.now() <= deadline) {
             sleep(POLL_PAUSE).await;
         }

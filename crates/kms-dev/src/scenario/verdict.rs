@@ -2,8 +2,8 @@
 
 use super::answers::{Answer, Answers};
 use super::evidence::{self, Lack};
+use super::key_uses::{self, KeyUseStatistics};
 use super::observed::{Exit, Observed, Return};
-use super::uses::{self, UseFigures};
 use super::{Expect, Mode, Scenario, Subject};
 use crate::chaos_socket::ChaosRequest;
 use crate::faults::in_words;
@@ -35,7 +35,7 @@ pub(super) struct Judgement {
     pub(super) is_out_of_reach: bool,
     /// The program passes only if all of them were tried and kept.
     pub(super) expectations: Vec<Promise>,
-    pub(super) uses: Vec<UseFigures>,
+    pub(super) uses: Vec<KeyUseStatistics>,
     /// What the verdict rests on.
     pub(super) observed: Vec<String>,
     /// What a further run needs for a pass.
@@ -54,7 +54,7 @@ const fn table(answer: Answer, has_lost_calls: bool) -> Tone {
 }
 
 pub(super) fn judge(scenario: &Scenario, subject: &Subject, seen: &Observed) -> Judgement {
-    let uses = uses::count(scenario, subject.mode, seen);
+    let uses = key_uses::count(scenario, subject.mode, seen);
     let evidence = evidence::judge(scenario, subject, seen);
     let lack = evidence.as_ref().err();
     let answers = Answers::of(scenario, subject, seen);
@@ -90,11 +90,11 @@ pub(super) fn judge(scenario: &Scenario, subject: &Subject, seen: &Observed) -> 
     Judgement { tone, answer, is_out_of_reach, expectations, uses, observed, advice, notes: notes(scenario, seen) }
 }
 
-pub(super) fn lost(uses: &[UseFigures]) -> usize {
+pub(super) fn lost(uses: &[KeyUseStatistics]) -> usize {
     uses.iter().map(|usage| usage.lost).sum()
 }
 
-fn judge_calls(expect: &Expect, subject: &Subject, uses: &[UseFigures]) -> Promise {
+fn judge_calls(expect: &Expect, subject: &Subject, uses: &[KeyUseStatistics]) -> Promise {
     let requests: usize = uses.iter().map(|usage| usage.requests).sum();
     let lost = lost(uses);
     let finding = format!("It lost {lost} of {} to KMS.", counted(requests, "request"));
@@ -216,8 +216,8 @@ fn notes(scenario: &Scenario, seen: &Observed) -> Vec<String> {
         );
     }
 
-    let at_front_door = seen.calls.iter().filter(|call| call.leg == Leg::ToFrontDoor);
-    if at_front_door.map(|call| &call.region).collect::<BTreeSet<_>>().len() > 1 {
+    let at_shared_endpoint = seen.calls.iter().filter(|call| call.leg == Leg::ToSharedEndpoint);
+    if at_shared_endpoint.map(|call| &call.region).collect::<BTreeSet<_>>().len() > 1 {
         notes.push(
             "The program reached several Regions through AWS_ENDPOINT_URL, which behaves like each Region's own endpoint, as \
              at AWS. The verdict does not hold for an installation with one address."

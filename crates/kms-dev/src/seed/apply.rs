@@ -33,7 +33,7 @@ struct Operator<'a> {
 impl Seed {
     /// Creates everything in the account of the cluster's first principal. `regions` are those that hold keys.
     ///
-    /// It calls the `nodes` themselves, because the doors hold all calls until the seed is complete.
+    /// It calls the `nodes` themselves, because the proxies hold all calls until the seed is complete.
     pub(crate) async fn apply(
         &self,
         cluster: &RuntimeFile,

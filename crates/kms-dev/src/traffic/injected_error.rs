@@ -1,6 +1,6 @@
 //! The errors of AWS that a fault can give to a call.
 
-use crate::doors::refusal;
+use crate::proxies::refusal;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Response, StatusCode};

@@ -4,7 +4,7 @@ use super::calls::{Calls, Habit, Instance, Program, Refusal, Served, Task};
 use super::rhythm::is_too_long;
 use super::{Application, Outcome};
 use crate::verdict::seconds;
-use kms_client::readiness::{UseForecast, Verdict};
+use kms_client::readiness::{KeyUseForecast, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
@@ -60,7 +60,7 @@ struct Case<'a> {
 }
 
 impl Warnings {
-    pub(super) fn of(uses: &[UseForecast]) -> Self {
+    pub(super) fn of(uses: &[KeyUseForecast]) -> Self {
         let mut warnings = Self::default();
         for usage in uses.iter().filter(|usage| !usage.is_regional && usage.operation != "DescribeKey") {
             let Some(cause) = usage.cause.clone() else { continue };

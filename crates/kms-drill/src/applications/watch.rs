@@ -244,17 +244,17 @@ fn call_of(record: &Record, lost: &RegionName, at_ms: u64) -> Option<Call> {
     if record.agent.starts_with(DRILL_AGENT) || record.event.name == "DescribeKey" {
         return None;
     }
-    let ReadLine::Use(call) = ReadLine::parse(&record.line).0 else { return None };
+    let ReadLine::KeyUse(call) = ReadLine::parse(&record.line).0 else { return None };
 
     let refusal = record.event.error_code.clone();
     if call.outcome() == CallOutcome::Failed && !LASTING_ERRORS.contains(&refusal.as_deref()?) {
         return None;
     }
 
-    let home_of_agent = record.failover_from.as_deref().or_else(|| call.is_via_agent().then(|| call.region()));
-    let route = match home_of_agent {
+    let local_of_agent = record.failover_from.as_deref().or_else(|| call.is_via_agent().then(|| call.region()));
+    let route = match local_of_agent {
         None => Route::Direct,
-        Some(home) if home == lost.as_str() => Route::AgentOfLostRegion,
+        Some(local) if local == lost.as_str() => Route::AgentOfLostRegion,
         Some(_) => Route::OtherAgent,
     };
     let key = call

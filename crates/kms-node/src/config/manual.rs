@@ -16,7 +16,9 @@ struct Row {
 
 fn rows() -> Vec<Row> {
     let page = include_str!("../../../../docs/configuration.md");
-    let rows = page.lines().filter_map(|line| {
+    // tests/acceptance/principals_file.py checks the rest of the page.
+    let (node_toml, _) = page.split_once("\n## principals.toml\n").expect("the page has a section on principals.toml");
+    let rows = node_toml.lines().filter_map(|line| {
         let cells: Vec<&str> = line.strip_prefix("| `")?.split(" | ").collect();
         let [key, default, bounds, _meaning] = cells.as_slice() else { panic!("not four cells: {line}") };
         let key = key.trim_end_matches('`');

@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use api::{ApiTls, Forward, https_host_and_port};
-pub(crate) use audit::OldPieces;
+pub(crate) use audit::OldSegments;
 pub use audit::{AuditConfig, KEEP_BYTES, KEEP_DAYS};
 pub use backup::{BackupFolderConfig, BackupRecipients};
 pub use identity::IDENTITY_LEASE_MIN;
@@ -81,7 +81,7 @@ pub struct NodeConfig {
     pub ops_listen: SocketAddr,
     /// All members of the cluster, this node included.
     pub peers: Vec<Peer>,
-    /// Whether this node founds the cluster when its store is empty. Exactly one node of a cluster does.
+    /// Whether this node bootstraps the cluster when its store is empty. Exactly one node of a cluster does.
     pub bootstrap: bool,
     /// Where a bootstrap node keeps the present members, for the loss of its data directory.
     pub members_file: PathBuf,
@@ -221,8 +221,9 @@ impl NodeConfig {
         // The file alone comes first, because only its text has the lines of mistakes.
         text_file::from_toml::<RawConfig>(text).map_err(|fault| vec![fault.into()])?;
         let mut table: toml::Table = text_file::from_toml(text).map_err(|fault| vec![fault.into()])?;
+        let of_file = Settings::of(&table, base);
         let mut problems = variables.apply(&mut table);
-        let settings = Settings::of(&table, base);
+        let settings = Settings::of(&table, base).with_variables_over(&of_file);
         let raw = table.try_into::<RawConfig>().map_err(|error| vec![Problem::new("file", error.message())])?;
         let mut check = Checker { base: base.to_owned(), problems: Vec::new(), unit: unit.cloned() };
         let config = check.config(raw, settings);

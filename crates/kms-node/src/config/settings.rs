@@ -5,7 +5,7 @@ use super::{BackupRecipients, NodeConfig};
 use anyhow::Context as _;
 use kms_files::text_file;
 use kms_service::UnknownPrincipals;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::{Table, Value};
@@ -54,6 +54,8 @@ pub struct Settings {
     values: BTreeMap<String, Value>,
     /// Those that belong to the machine. They are addresses and names, and no secrets.
     local: BTreeMap<String, Value>,
+    /// Keys among `values` that this machine's environment sets for its node alone.
+    of_environment: BTreeSet<String>,
 }
 
 /// One setting in a form for another machine.
@@ -89,12 +91,22 @@ impl Settings {
         }
         values.retain(|key, _| !is_among(key, &IDENTITY));
         let (local, values) = values.into_iter().partition(|(key, _)| is_among(key, &LOCAL));
-        Self { base: base.to_owned(), values, local }
+        Self { base: base.to_owned(), values, local, of_environment: BTreeSet::new() }
+    }
+
+    /// Marks what variables have changed in the settings of the `file`. In a new node's file such a value would outlast its
+    /// variable, and could contradict a later one. Settings that the Regions share and those of backups are still passed on.
+    #[must_use]
+    pub(super) fn with_variables_over(self, file: &Self) -> Self {
+        let changed = self.values.iter().filter(|(key, value)| file.values.get(*key) != Some(*value));
+        let own = changed.map(|(key, _)| key).filter(|key| !is_among(key, &SHARED) && !is_among(key, &["backup"]));
+        Self { of_environment: own.cloned().collect(), ..self }
     }
 
     /// Returns the settings that are not passed on, because they belong to the machine.
     pub fn local(&self) -> impl Iterator<Item = Setting> {
-        self.local.iter().map(|(key, value)| Setting::without_files(key.clone(), value.clone()))
+        let of_environment = self.values.iter().filter(|(key, _)| self.of_environment.contains(*key));
+        self.local.iter().chain(of_environment).map(|(key, value)| Setting::without_files(key.clone(), value.clone()))
     }
 
     /// Returns the settings in force after a reload has read `later`.
@@ -102,7 +114,7 @@ impl Settings {
         let mut values = self.values.clone();
         values.retain(|key, _| !is_among(key, &RELOADED));
         values.extend(later.values.into_iter().filter(|(key, _)| is_among(key, &RELOADED)));
-        Self { base: later.base, values, local: later.local }
+        Self { base: later.base, values, local: later.local, of_environment: self.of_environment.clone() }
     }
 
     /// Returns the keys that are set and should be the same in every Region.
@@ -128,7 +140,7 @@ impl Settings {
                 paths.iter().map(|path| path.file_name().unwrap_or_default().display().to_string()).collect();
             Ok(Setting { key: key.clone(), value, files, file_names })
         };
-        self.values.iter().map(export).collect()
+        self.values.iter().filter(|(key, _)| !self.of_environment.contains(*key)).map(export).collect()
     }
 }
 

@@ -16,10 +16,10 @@ pub struct NodeTemplate<'a> {
     pub cluster_id: &'a str,
     /// Number of the node.
     pub node_id: u64,
-    /// Whether this node founds the cluster.
+    /// Whether this node bootstraps the cluster.
     pub bootstrap: bool,
     /// Whether it does so without listening for an existing cluster. Safe only if `peers` is kept up to date.
-    pub founds_at_once: bool,
+    pub bootstraps_at_once: bool,
     /// Directory of the store.
     pub data_dir: &'a str,
     /// Address of the AWS KMS API.
@@ -174,7 +174,7 @@ impl NodeTemplate<'_> {
         line("\n[raft]\nheartbeat_ms", heartbeat.to_string());
         line("election_timeout_min_ms", min.to_string());
         line("election_timeout_max_ms", max.to_string());
-        if self.founds_at_once {
+        if self.bootstraps_at_once {
             line("founding_wait_ms", "0".to_owned());
         }
         for (section, keys) in [("audit", self.audit_keys()), ("backup", self.backup_keys())] {

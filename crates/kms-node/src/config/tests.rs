@@ -30,7 +30,7 @@ pub(super) fn template(day_length: Option<&str>, api: &str, api_tls: Option<(&st
         cluster_id: "dev-1",
         node_id: 1,
         bootstrap: true,
-        founds_at_once: false,
+        bootstraps_at_once: false,
         data_dir: "da\"ta",
         api_listen: api.parse().unwrap(),
         api_url: None,

@@ -171,9 +171,18 @@ mod tests {
     }
 
     #[test]
-    fn a_new_node_gets_the_value_of_a_variable() {
-        let variables = [("MERIDIAN__ATTESTATION", "{}"), ("MERIDIAN__STS", "{}"), ("MERIDIAN__IDENTITY__LEASE", "5m")];
-        let exported = parse(&variables).unwrap().settings.export().unwrap();
+    fn a_new_node_gets_the_value_of_a_variable_only_if_the_regions_share_it() {
+        let variables = [
+            ("MERIDIAN__ATTESTATION", "{}"),
+            ("MERIDIAN__STS", "{}"),
+            ("MERIDIAN__IDENTITY__LEASE", "5m"),
+            ("MERIDIAN__AUDIT__EXPIRE", "true"),
+        ];
+        let settings = parse(&variables).unwrap().settings;
+        let exported = settings.export().unwrap();
+        assert!(
+            exported.iter().all(|it| it.key != "audit.expire") && settings.local().any(|it| it.key == "audit.expire")
+        );
         assert_eq!(exported.iter().find(|it| it.key == "identity.lease").unwrap().value.as_str(), Some("5m"));
     }
 }

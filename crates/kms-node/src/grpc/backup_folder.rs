@@ -37,7 +37,7 @@ impl BackupFolderService {
     async fn confirm(&self, request: pb::ConfirmRestoreRequest) -> Result<pb::ConfirmRestoreResponse, Status> {
         check_count("files", request.files.len(), ITEMS_MAX)?;
         if request.allows_founding {
-            return self.allow_founding(request.founders).map(|()| pb::ConfirmRestoreResponse {});
+            return self.allow_bootstrap(request.founders).map(|()| pb::ConfirmRestoreResponse {});
         }
         let merged = coverage_codec::decode(request.files.into_iter().map(|file| (file.name, file.bytes)));
         let mut names = merged.files.iter().map(|(name, _)| name).chain(merged.receipts.iter().map(|(name, _)| name));
@@ -91,17 +91,17 @@ impl BackupFolderService {
         own_entry::report(&self.handles, RecoveryBody::ReportRestore(given_up)).await
     }
 
-    fn allow_founding(&self, founders: Vec<pb::Founder>) -> Result<(), Status> {
+    fn allow_bootstrap(&self, founders: Vec<pb::Founder>) -> Result<(), Status> {
         check_count("founders", founders.len(), MEMBERS_MAX)?;
         let founders: Vec<_> = founders.into_iter().map(founder).collect::<Result<_, _>>()?;
 
         let control = &self.handles.control;
-        if !founders.is_empty() && control.status().is_unfounded {
-            control.order_founding(founders.clone()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        if !founders.is_empty() && control.status().is_unbootstrapped {
+            control.order_bootstrap(founders.clone()).map_err(|error| Status::invalid_argument(error.to_string()))?;
             founders.iter().for_each(|member| self.handles.peers.addresses.note_node(&member.region, member.node_id));
         }
         if let Some(folder) = &self.handles.backups.folder {
-            folder.allow_founding();
+            folder.allow_bootstrap();
         }
         Ok(())
     }

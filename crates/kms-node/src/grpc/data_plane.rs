@@ -88,7 +88,7 @@ impl DataPlane {
             .read(|regional, _| regional.aliases_of(&key_id).map(ToString::to_string).collect())
     }
 
-    /// Runs one operation of a principal in its turn, and records it.
+    /// Runs one operation of a principal when it has a slot, and records it.
     async fn recorded<Q, A, W>(
         &self,
         operation: KmsOperation,
@@ -111,12 +111,12 @@ impl DataPlane {
         recording.finish(outcome).await
     }
 
-    /// Waits for the caller's turn and checks its account's rate quota. The data plane has only symmetric operations.
+    /// Waits for the caller's slot and checks its account's rate quota. The data plane has only symmetric operations.
     async fn admit(&self, caller: Caller, operation: KmsOperation) -> Result<Caller, Status> {
         let service = &self.handles.service;
         let lane = if operation.is_read_only() { Lane::Immediate } else { Lane::Slow };
 
-        service.take_turn(&caller, lane).await.map_err(|error| status::from_kms(&error))?;
+        service.take_slot(&caller, lane).await.map_err(|error| status::from_kms(&error))?;
         service.check_rate(&caller, RateClass::of(operation)).map_err(|error| status::from_kms(&error))?;
         Ok(caller)
     }
@@ -340,8 +340,8 @@ impl Kms for DataPlane {
                 let promoter = if is_operator { Promoter::Operator(&caller) } else { Promoter::Principal(&caller) };
                 let promoting = async {
                     if !is_operator {
-                        let turn = self.handles.service.take_turn(&caller, Lane::Slow).await;
-                        turn.map_err(|error| status::from_kms(&error))?;
+                        let slot = self.handles.service.take_slot(&caller, Lane::Slow).await;
+                        slot.map_err(|error| status::from_kms(&error))?;
                     }
                     self.promote_as(promoter, &requester, key_id, request.into_inner()).await
                 };

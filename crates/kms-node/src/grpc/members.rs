@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};
 
-/// Longest wait until the leader has recorded the founding members, which it does once every member reads that record.
+/// Longest wait until the leader has recorded the initial members, which it does once every member reads that record.
 const RECORD_WAIT: Duration = Duration::from_secs(5);
 /// Pause between two checks.
 const RECORD_PAUSE: Duration = Duration::from_millis(50);
@@ -41,7 +41,7 @@ impl MembersService {
         Self { handles }
     }
 
-    /// Waits until the founding members are on record. Before that, no change of the members is possible.
+    /// Waits until the initial members are on record. Before that, no change of the members is possible.
     async fn founders_are_recorded(&self) -> Result<(), Status> {
         let started = Instant::now();
         while self.handles.control.state().members().len() == 0 {
@@ -281,7 +281,7 @@ fn held_key(set: &KeySet, region: &RegionName, state: &ControlState, probed: &Pr
     }
 }
 
-/// Returns the members on record. Until the founding members are, returns those of this node's configuration.
+/// Returns the members on record. Until the initial members are, returns those of this node's configuration.
 fn entries(handles: &Handles, state: &ControlState, status: &ControlStatus) -> Vec<MemberEntry> {
     if state.members().len() > 0 {
         return state.members().map(|entry| MemberEntry::clone(entry)).collect();

@@ -70,7 +70,7 @@ pub(crate) struct RegionAudit {
     pub(crate) mirror: Arc<MirrorLag>,
     /// The space that is left for this log.
     pub(crate) volumes: Arc<Volumes>,
-    /// Why old pieces are not removed.
+    /// Why old segments are not removed.
     pub(crate) retention: retention::Failures,
     /// Records for the logs of other Regions.
     pub(crate) outbox: Arc<Outbox>,
@@ -268,7 +268,7 @@ impl RegionAudit {
 
     /// Returns the day of the file that is being written; `None` before the first record.
     pub(crate) fn open_day(&self) -> Option<Day> {
-        self.log.open_piece().map(|piece| piece.day)
+        self.log.open_segment().map(|segment| segment.day)
     }
 
     /// Returns the state of the log.

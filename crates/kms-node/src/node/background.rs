@@ -8,7 +8,7 @@ use super::backups::backup_folder::{following, keeper};
 use super::handles::Handles;
 use super::identity::identities;
 use super::key_hierarchy::root_key_change;
-use super::keys::set_aside::{self, SetAsideParts};
+use super::keys::quarantine::{self, QuarantineParts};
 use super::keys::{destroyed_keys, last_uses, reconciler, schedules};
 use super::membership::catch_up;
 use super::membership::registrar::{Registrar, RegistrarParts};
@@ -86,13 +86,13 @@ fn start_for_keys(tasks: &mut Tasks, handles: &Handles, events_compared: Cancell
     tasks.spawn("root key change", root_key_change::run(hierarchy.clone(), Arc::clone(audit), stop.clone()));
     tasks.spawn("last uses", last_uses::run(service(), stop.clone()));
     tasks.spawn("destroyed keys", from_floor(handles, &stop, destroyed_keys::run(service(), stop.clone())));
-    let parts = SetAsideParts {
+    let parts = QuarantineParts {
         set_aside: Arc::clone(&keys.set_aside),
         service: service(),
         clock: Arc::clone(&handles.clock),
         audit: Arc::clone(audit),
     };
-    tasks.spawn("keys set aside", from_floor(handles, &stop, set_aside::run(parts, stop.clone())));
+    tasks.spawn("quarantine", from_floor(handles, &stop, quarantine::run(parts, stop.clone())));
 }
 
 /// Starts the reports of the Region's positions, and the work on the backup folder if one is configured.
@@ -189,7 +189,7 @@ fn start_for_audit(
     let faults = Faults::new(config.region.clone(), control.clone(), Arc::clone(audit), calls);
     tasks.spawn("audit faults", faults.run(stop.clone()));
     let retention =
-        audit::retention::run(Arc::clone(audit), control.clone(), config.audit.old_pieces.clone(), stop.clone());
+        audit::retention::run(Arc::clone(audit), control.clone(), config.audit.old_segments.clone(), stop.clone());
     tasks.spawn("audit retention", retention);
     tasks.spawn_finite("store trouble", Arc::clone(&handles.store_trouble).run(Arc::clone(audit), stop));
     Ok(())

@@ -7,7 +7,7 @@ use super::configured_files::ConfiguredFiles;
 use super::identity::issuers;
 use super::key_hierarchy::region_keys::{self, RootKeyCheck};
 use super::membership::removal;
-use crate::config::{NodeConfig, Principal, RootKeyError, RootKeyProvider};
+use crate::config::{NodeConfig, OldSegments, Principal, RootKeyError, RootKeyProvider};
 use crate::error::NodeError;
 use crate::tls::NodeTls;
 use kms_core::verdict::{self, Condition};
@@ -49,6 +49,7 @@ pub fn check(config: &NodeConfig) -> Result<Checked, NodeError> {
     mistakes.extend(of_issuers.chain(removal::check_member(config).err()).map(|error| with_causes(error.as_ref())));
     mistakes.extend(unwritable(&config.data_dir));
     checked.warnings.extend(unreadable_backup(config));
+    checked.warnings.extend(missing_archive(config));
     mistakes.extend(unusable_addresses(config));
     // Several checks read the same file.
     let mut seen = BTreeSet::new();
@@ -101,16 +102,25 @@ fn unwritable(data_dir: &Path) -> Option<String> {
     }
     let entries = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
     let (store, audit) = (audit::store_trouble::store_directory(data_dir), audit::directory(data_dir));
-    // Closed pieces of the audit log are only read.
-    let is_piece =
-        |path: &PathBuf| path.file_name().and_then(|name| kms_audit::Piece::of_file(name.to_str()?)).is_some();
-    let is_open = |path: &PathBuf| !is_piece(path);
-    let last_piece = entries(&audit).filter(|path| path.extension().is_some_and(|kind| kind == "jsonl")).max();
-    let files: Vec<_> = entries(&store).chain(entries(&audit).filter(is_open)).chain(last_piece).collect();
+    // Closed segments of the audit log are only read.
+    let is_segment =
+        |path: &PathBuf| path.file_name().and_then(|name| kms_audit::Segment::of_file(name.to_str()?)).is_some();
+    let is_open = |path: &PathBuf| !is_segment(path);
+    let last_segment = entries(&audit).filter(|path| path.extension().is_some_and(|kind| kind == "jsonl")).max();
+    let files: Vec<_> = entries(&store).chain(entries(&audit).filter(is_open)).chain(last_segment).collect();
     let directories = [data_dir.to_owned(), store, audit, region_keys::directory(data_dir)];
     let of_directories = directories.iter().filter(|path| path.exists()).find_map(|path| refusal(path, of_directory));
     let of_file = |path: &PathBuf| refusal(path, Access::READ_OK | Access::WRITE_OK).filter(|_| path.exists());
     of_directories.or_else(|| files.iter().find_map(of_file))
+}
+
+/// Names an archive folder that does not exist. A running node finds that out only when a segment is old.
+fn missing_archive(config: &NodeConfig) -> Option<String> {
+    let OldSegments::MoveTo(folder) = &config.audit.old_segments else { return None };
+    if folder.is_dir() {
+        return None;
+    }
+    Some(format!("audit.archive_to: the folder {} is missing, so old segments would fill the volume", folder.display()))
 }
 
 /// Says why the Region would not be backed up, and what to do about it.

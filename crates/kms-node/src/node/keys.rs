@@ -5,9 +5,9 @@ pub(crate) mod key_figures;
 pub(crate) mod last_uses;
 pub(crate) mod local_replicas;
 pub(crate) mod missing_material;
+pub(crate) mod quarantine;
 pub(crate) mod reconciler;
 pub(crate) mod schedules;
-pub(crate) mod set_aside;
 pub(crate) mod unacknowledged;
 pub(crate) mod unreachable_primaries;
 pub(crate) mod workers;
@@ -15,8 +15,8 @@ pub(crate) mod workers;
 use kms_types::Timestamp;
 use missing_material::MissingMaterial;
 use parking_lot::Mutex;
+use quarantine::Quarantine;
 use reconciler::PendingKeys;
-use set_aside::SetAside;
 use std::sync::Arc;
 use unacknowledged::Unacknowledged;
 
@@ -30,7 +30,7 @@ pub(crate) struct Keys {
     /// Changes that some Region may not have applied yet.
     pub(crate) unacknowledged: Arc<Unacknowledged>,
     /// Keys that wait for their return or their destruction.
-    pub(crate) set_aside: Arc<SetAside>,
+    pub(crate) set_aside: Arc<Quarantine>,
     /// When an operator last asked to unlock a key since the start.
     pub(crate) last_unlock: Mutex<Option<Timestamp>>,
 }

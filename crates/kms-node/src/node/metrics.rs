@@ -71,6 +71,11 @@ fn observe(node: &super::handles::Handles) -> String {
         node.keys.pending.len(),
     );
     gauge(
+        "meridian_reload_failed",
+        "1 while a file of the configuration cannot be used, so that its former contents stay in force",
+        !node.process.reload_faults.lock().is_empty(),
+    );
+    gauge(
         "meridian_store_failed",
         "1 once the store has failed or does not read back, until a restart",
         node.store_trouble.text().is_some(),
@@ -79,6 +84,11 @@ fn observe(node: &super::handles::Handles) -> String {
         "meridian_backup_age_seconds",
         "Time since the last complete backup of this Region was made; -1 if there is none",
         node.backups.made.last().map_or(-1.0, |made| node.clock.now().since(made).as_secs_f64()),
+    );
+    gauge(
+        "meridian_backup_series_age_seconds",
+        "Time since the last backup file that followed an earlier one in its directory; -1 if there is none",
+        node.backups.made.last_of_series().map_or(-1.0, |made| node.clock.now().since(made).as_secs_f64()),
     );
     gauge(
         "meridian_single_region_keys",
@@ -97,7 +107,7 @@ fn observe(node: &super::handles::Handles) -> String {
     );
     gauge(
         "meridian_audit_retention_failing",
-        "1 while old pieces of the audit log or its mirror cannot be archived or deleted",
+        "1 while old segments of the audit log or its mirror cannot be archived or deleted",
         node.audit.retention.is_failing(),
     );
     backup_folder::observe(node);

@@ -180,7 +180,7 @@ fn install(
         cluster_id: cluster_id.as_str(),
         node_id: 1,
         bootstrap: true,
-        founds_at_once: true,
+        bootstraps_at_once: true,
         data_dir: "data",
         api_listen: never_bound(1),
         api_url: None,

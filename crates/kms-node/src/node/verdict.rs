@@ -41,7 +41,7 @@ impl Handles {
 
     fn condition(&self) -> Condition {
         let status = self.control.status();
-        let folder = self.backups.folder.as_ref().map(|folder| folder.condition(status.is_unfounded));
+        let folder = self.backups.folder.as_ref().map(|folder| folder.condition(status.is_unbootstrapped));
         let (folder, is_folder_read) = folder.unzip();
         let (principals, state) = (&self.identity.known, self.control.state());
         let (region, published) = (self.service.region(), self.service.published());
@@ -50,7 +50,7 @@ impl Handles {
             is_stopping: self.requests.stopping.is_announced(),
             is_log_stopped: status.role == ControlRole::Stopped,
             partition_fault: self.peers.partitions.disagreement(),
-            of_other_founding: status.of_other_founding.iter().map(ToString::to_string).collect(),
+            of_other_bootstrap: status.of_other_bootstrap.iter().map(ToString::to_string).collect(),
             cloned_regions: status.cloned_regions.iter().map(ToString::to_string).collect(),
             // A new disk passes through the old levels while it catches up.
             migrates_from: (self.caught_up.is_done() && state.needs_migration()).then(|| state.format_level()),

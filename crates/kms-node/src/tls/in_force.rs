@@ -245,7 +245,7 @@ impl NodeTls {
     pub(crate) fn warning(&self) -> Option<&'static str> {
         let has_expired = self.review.load().authority_ends_at? < jiff::Timestamp::now().as_second();
         has_expired.then_some(
-            "the certificate of the cluster's authority has expired: Regions and operators still accept each other, but \
+            "the certificate of the cluster's CA has expired: Regions and operators still accept each other, but \
              clients that check its dates, such as the AWS CLI, refuse the certificates that it has issued",
         )
     }

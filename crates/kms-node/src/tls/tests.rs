@@ -186,7 +186,7 @@ fn credentials_of_another_node_are_named_with_their_file() {
     check(&cluster.files("us-east-1"), "two", "us-east-1.pem is that of spiffe://one/region/us-east-1");
     check(&cluster.files("operator"), "one", "operator.pem is that of spiffe://one/operator");
     let authority = TlsFiles { ca: foreign.file("ca.pem"), ..cluster.files("us-east-1") };
-    check(&authority, "one", "us-east-1.pem was not issued by the authority in");
+    check(&authority, "one", "us-east-1.pem was not issued by the CA in");
     let key = TlsFiles { key: cluster.file("operator-key.pem"), ..cluster.files("us-east-1") };
     check(&key, "one", "operator-key.pem cannot be used with the certificate in");
     let nameless = TlsFiles { cert: cluster.file("ca.pem"), key: cluster.file("ca-key.pem"), ..cluster.files("ca") };
@@ -341,6 +341,7 @@ async fn channel_reaches_the_region_it_names_and_no_other() {
         tls,
         revocations: Default::default(),
         user_agent: "meridian".to_owned(),
+        connect_timeout: kms_tls::CONNECT_TIMEOUT,
     };
     for (name, reached) in [("us-east-1", true), ("eu-west-1", false)] {
         let channel = channel(Arc::new(move || address.to_string()), &region(name), &calls).unwrap();

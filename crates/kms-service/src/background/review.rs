@@ -2,7 +2,7 @@
 
 use crate::{KmsError, Service};
 use kms_core::recovery::behind::{self, Baseline};
-use kms_core::regional::{KeyDate, RegionalBody, Resolution};
+use kms_core::regional::{RegionalBody, Resolution, ScheduledDestruction};
 use std::collections::BTreeSet;
 
 /// Commands that are submitted together. They share a sync and leave room in the queue for requests.
@@ -47,7 +47,11 @@ impl Service {
     ///
     /// # Errors
     /// Returns a [`KmsError`] when the regional log fails or is busy.
-    pub async fn resolve_dates(&self, dates: BTreeSet<KeyDate>, resolution: Resolution) -> Result<(), KmsError> {
-        self.local(RegionalBody::ResolveDates(dates, resolution)).await.map(drop)
+    pub async fn resolve_suspensions(
+        &self,
+        dates: BTreeSet<ScheduledDestruction>,
+        resolution: Resolution,
+    ) -> Result<(), KmsError> {
+        self.local(RegionalBody::ResolveSuspensions(dates, resolution)).await.map(drop)
     }
 }

@@ -45,9 +45,9 @@ impl Service {
             if !is_allowed(&task) {
                 return Ok(None);
             }
-            if matches!(task, Task::SetAside(_)) {
+            if matches!(task, Task::Quarantine(_)) {
                 // A control state that lags, or is still empty, looks the same.
-                if self.catch_up().await.is_err() || !matches!(self.next_task(key_id), Some(Task::SetAside(_))) {
+                if self.catch_up().await.is_err() || !matches!(self.next_task(key_id), Some(Task::Quarantine(_))) {
                     return Ok(Some(Progress::Waiting));
                 }
                 self.published().note_set_aside(*key_id);
@@ -81,7 +81,7 @@ impl Service {
             Task::Reseal { to, materials } => self.reseal(key_id, &to, &materials).await,
             Task::ReturnVersions(body) => self.return_versions(body).await,
             Task::ActivateOnceInstalled(set, material) => self.drive_rotation(&set, material).await,
-            Task::SetAside(_) | Task::Forbidden(_) | Task::Wait => Ok(Progress::Waiting),
+            Task::Quarantine(_) | Task::Forbidden(_) | Task::Wait => Ok(Progress::Waiting),
         }
     }
 

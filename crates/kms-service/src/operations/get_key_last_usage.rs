@@ -1,6 +1,6 @@
 //! `GetKeyLastUsage`: returns the last cryptographic operation with a key in this Region. Works in every key state.
 
-use crate::last_use::Use;
+use crate::last_use::KeyUse;
 use crate::resolve::Accept;
 use crate::{Authenticated, KmsError, RequestId, Service};
 use kms_policy::Action;
@@ -53,7 +53,7 @@ impl Service {
             self.resolve(&self.access(&caller, Action::GetKeyLastUsage), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::GetKeyLastUsage)?;
         let created_at = entry.record.created_at;
-        let data = |used: Use| KeyLastUsageData {
+        let data = |used: KeyUse| KeyLastUsageData {
             operation: used.operation.name(),
             timestamp: used.at,
             cloud_trail_event_id: used.request_id.event_id(),

@@ -2,7 +2,7 @@
 
 use crate::authorise::Resource;
 use crate::{Caller, KmsError, Service};
-use kms_core::recovery::set_aside;
+use kms_core::recovery::quarantine;
 use kms_core::regional::KeyRecord;
 use kms_policy::Action;
 use kms_types::{KeyArn, KeyId};
@@ -52,7 +52,7 @@ impl Service {
                 record.account == caller.account()
                     && !record.tags.is_empty()
                     && request.filters.iter().all(has)
-                    && set_aside::is_held(self.region(), set, record)
+                    && quarantine::is_held(self.region(), set, record)
             };
             let listed = |record: &Arc<KeyRecord>| (arn(record), record.tags.clone().into_iter().collect());
             if let Some(only) = &request.only {

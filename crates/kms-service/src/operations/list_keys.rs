@@ -3,7 +3,7 @@
 use super::page::{Limits, Pages};
 use crate::authorise::Resource;
 use crate::{Authenticated, KmsError, Service};
-use kms_core::recovery::set_aside;
+use kms_core::recovery::quarantine;
 use kms_policy::Action;
 use kms_types::{KeyArn, KeyId};
 
@@ -51,7 +51,7 @@ impl Service {
                 }
                 last = Some(record.key_id);
                 let set = control.key_set(&record.key_id).map(AsRef::as_ref);
-                if record.account == caller.account() && set_aside::is_held(self.region(), set, record) {
+                if record.account == caller.account() && quarantine::is_held(self.region(), set, record) {
                     keys.push(self.key_arn(record.account, record.key_id));
                 }
             }

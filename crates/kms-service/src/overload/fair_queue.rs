@@ -1,6 +1,6 @@
-//! A semaphore at which callers take turns: the accounts in rotation, and within an account its principals.
+//! A semaphore with fair queuing: the accounts in rotation, and within an account its principals.
 //!
-//! While a shared turn is free and no request waits, taking and returning it needs only atomics.
+//! While a shared slot is free and no request waits, taking and returning it needs only atomics.
 
 use super::CallerName;
 use futures::channel::oneshot;
@@ -11,40 +11,40 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// An account can hold one in so many reserved turns.
+/// An account can hold one in so many reserved slots.
 const ACCOUNT_SHARE: usize = 4;
-/// A principal can hold one in so many reserved turns.
+/// A principal can hold one in so many reserved slots.
 const PRINCIPAL_SHARE: usize = 16;
 
 /// The size of a [`FairQueue`].
 #[derive(Clone, Copy, Debug)]
 pub struct QueueLimits {
-    /// Turns that any caller can take.
+    /// Slots that any caller can take.
     pub shared: usize,
-    /// Further turns, of which each caller can hold only a few. A quiet caller gets one at once, however long a busy one
-    /// keeps the shared turns.
+    /// Further slots, of which each caller can hold only a few. A quiet caller gets one at once, however long a busy one
+    /// keeps the shared slots.
     pub reserved: usize,
     /// Most requests that wait. Beyond that, the caller with the most waiting requests loses its newest one.
     pub waiting: usize,
 }
 
-/// Hands out a limited number of turns.
+/// Hands out a limited number of slots.
 #[derive(Debug)]
 pub struct FairQueue {
     limits: QueueLimits,
-    /// Shared turns that no request holds.
+    /// Shared slots that no request holds.
     free: AtomicUsize,
-    /// Requests in `state`. A request raises this and then reads `free`, and a returned turn does the reverse. With
-    /// `SeqCst` one of the two sees the other, so no request waits beside a free turn.
+    /// Requests in `state`. A request raises this and then reads `free`, and a returned slot does the reverse. With
+    /// `SeqCst` one of the two sees the other, so no request waits beside a free slot.
     waiting: AtomicUsize,
     state: Mutex<State>,
 }
 
 /// The permission to work. Dropping it passes it on.
 #[derive(Debug)]
-pub struct Turn {
+pub struct Slot {
     queue: Arc<FairQueue>,
-    /// The holder of a reserved turn; `None` for a shared one.
+    /// The holder of a reserved slot; `None` for a shared one.
     reserved_by: Option<CallerName>,
 }
 
@@ -59,7 +59,7 @@ struct State {
 #[derive(Debug, Default)]
 struct AccountLine {
     /// Each principal's requests, by their tickets.
-    principals: Rotation<Arc<str>, BTreeMap<u64, oneshot::Sender<Turn>>>,
+    principals: Rotation<Arc<str>, BTreeMap<u64, oneshot::Sender<Slot>>>,
     length: usize,
 }
 
@@ -70,7 +70,7 @@ struct Rotation<K, V> {
     served_last: Option<K>,
 }
 
-/// The holders of reserved turns.
+/// The holders of reserved slots.
 #[derive(Debug, Default)]
 struct Reserved {
     total: usize,
@@ -83,36 +83,36 @@ struct Place<'a> {
     queue: &'a FairQueue,
     caller: CallerName,
     ticket: u64,
-    turn: oneshot::Receiver<Turn>,
+    slot: oneshot::Receiver<Slot>,
 }
 
 impl FairQueue {
-    /// Creates a queue whose turns are all free.
+    /// Creates a queue whose slots are all free.
     #[must_use]
     pub fn new(limits: QueueLimits) -> Arc<Self> {
         let free = AtomicUsize::new(limits.shared);
         Arc::new(Self { limits, free, waiting: AtomicUsize::new(0), state: Mutex::default() })
     }
 
-    /// Takes a shared turn if one is free and no request waits.
-    pub(super) fn free_turn(self: &Arc<Self>) -> Option<Turn> {
+    /// Takes a shared slot if one is free and no request waits.
+    pub(super) fn free_slot(self: &Arc<Self>) -> Option<Slot> {
         if self.waiting.load(Ordering::SeqCst) > 0 || !self.take_shared() {
             return None;
         }
-        Some(Turn { queue: Arc::clone(self), reserved_by: None })
+        Some(Slot { queue: Arc::clone(self), reserved_by: None })
     }
 
-    /// Waits for a turn. Returns `None` if the request loses its place. The wait has no deadline of its own.
-    pub async fn turn(self: &Arc<Self>, caller: CallerName) -> Option<Turn> {
-        if let Some(turn) = self.free_turn() {
-            return Some(turn);
+    /// Waits for a slot. Returns `None` if the request loses its place. The wait has no deadline of its own.
+    pub async fn slot(self: &Arc<Self>, caller: CallerName) -> Option<Slot> {
+        if let Some(slot) = self.free_slot() {
+            return Some(slot);
         }
 
-        let (sender, turn) = oneshot::channel();
+        let (sender, slot) = oneshot::channel();
         let ticket = {
             let mut state = self.state.lock();
             if state.reserved.take(&caller, self.limits.reserved) {
-                return Some(Turn { queue: Arc::clone(self), reserved_by: Some(caller) });
+                return Some(Slot { queue: Arc::clone(self), reserved_by: Some(caller) });
             }
             let ticket = state.push(&caller, sender);
             if self.waiting.load(Ordering::SeqCst) < self.limits.waiting {
@@ -123,16 +123,16 @@ impl FairQueue {
             ticket
         };
 
-        let mut place = Place { queue: self, caller, ticket, turn };
+        let mut place = Place { queue: self, caller, ticket, slot };
         self.hand_out_shared();
-        (&mut place.turn).await.ok()
+        (&mut place.slot).await.ok()
     }
 
     fn take_shared(&self) -> bool {
         self.free.try_update(Ordering::SeqCst, Ordering::SeqCst, |free| free.checked_sub(1)).is_ok()
     }
 
-    /// Gives the free shared turns to the requests that are next.
+    /// Gives the free shared slots to the requests that are next.
     fn hand_out_shared(self: &Arc<Self>) {
         while self.waiting.load(Ordering::SeqCst) > 0 && self.free.load(Ordering::SeqCst) > 0 {
             let mut state = self.state.lock();
@@ -145,7 +145,7 @@ impl FairQueue {
         }
     }
 
-    /// Gives a reserved turn to the next request of its holder, or frees it.
+    /// Gives a reserved slot to the next request of its holder, or frees it.
     fn return_reserved(self: &Arc<Self>, holder: CallerName) {
         let mut state = self.state.lock();
         let Some(next) = self.pop_oldest(&mut state, &holder) else {
@@ -155,23 +155,23 @@ impl FairQueue {
         self.hand_over(Some(next), Some(holder));
     }
 
-    fn pop_oldest(&self, state: &mut State, caller: &CallerName) -> Option<oneshot::Sender<Turn>> {
+    fn pop_oldest(&self, state: &mut State, caller: &CallerName) -> Option<oneshot::Sender<Slot>> {
         let requests = state.accounts.lines.get(&caller.account)?.principals.lines.get(&caller.principal)?;
         let ticket = *requests.keys().next()?;
         self.waiting.fetch_sub(1, Ordering::SeqCst);
         state.remove(caller, ticket)
     }
 
-    /// Sends a turn. The lock must not be held, because a turn that is not received is dropped and passed on.
-    fn hand_over(self: &Arc<Self>, request: Option<oneshot::Sender<Turn>>, reserved_by: Option<CallerName>) {
-        let turn = Turn { queue: Arc::clone(self), reserved_by };
+    /// Sends a slot. The lock must not be held, because a slot that is not received is dropped and passed on.
+    fn hand_over(self: &Arc<Self>, request: Option<oneshot::Sender<Slot>>, reserved_by: Option<CallerName>) {
+        let slot = Slot { queue: Arc::clone(self), reserved_by };
         if let Some(request) = request {
-            drop(request.send(turn));
+            drop(request.send(slot));
         }
     }
 }
 
-impl Drop for Turn {
+impl Drop for Slot {
     fn drop(&mut self) {
         if let Some(holder) = self.reserved_by.take() {
             return self.queue.return_reserved(holder);
@@ -192,7 +192,7 @@ impl Drop for Place<'_> {
 
 impl State {
     /// Adds a request to its caller's line, and returns its ticket.
-    fn push(&mut self, caller: &CallerName, request: oneshot::Sender<Turn>) -> u64 {
+    fn push(&mut self, caller: &CallerName, request: oneshot::Sender<Slot>) -> u64 {
         self.next_ticket += 1;
         let account = self.accounts.lines.entry(caller.account).or_default();
         account.length += 1;
@@ -200,7 +200,7 @@ impl State {
         self.next_ticket
     }
 
-    fn remove(&mut self, caller: &CallerName, ticket: u64) -> Option<oneshot::Sender<Turn>> {
+    fn remove(&mut self, caller: &CallerName, ticket: u64) -> Option<oneshot::Sender<Slot>> {
         let account = self.accounts.lines.get_mut(&caller.account)?;
         let requests = account.principals.lines.get_mut(&caller.principal)?;
         let request = requests.remove(&ticket)?;
@@ -258,7 +258,7 @@ impl<K: Clone + Ord, V> Rotation<K, V> {
 }
 
 impl Reserved {
-    /// Takes one of `limit` turns, unless the caller or its account holds its share already.
+    /// Takes one of `limit` slots, unless the caller or its account holds its share already.
     fn take(&mut self, caller: &CallerName, limit: usize) -> bool {
         let of_account = self.by_account.get(&caller.account).copied().unwrap_or_default();
         let of_principal = self.by_principal.get(caller).copied().unwrap_or_default();
@@ -296,15 +296,15 @@ mod tests {
     use futures::FutureExt as _;
     use futures::future::BoxFuture;
 
-    type Request = BoxFuture<'static, Option<Turn>>;
+    type Request = BoxFuture<'static, Option<Slot>>;
 
     fn request(queue: &Arc<FairQueue>, account: u64, user: &str) -> Request {
         let queue = Arc::clone(queue);
         let caller = test_caller(account, user);
-        async move { queue.turn(caller).await }.boxed()
+        async move { queue.slot(caller).await }.boxed()
     }
 
-    fn granted(queue: &Arc<FairQueue>, account: u64, user: &str) -> Turn {
+    fn granted(queue: &Arc<FairQueue>, account: u64, user: &str) -> Slot {
         request(queue, account, user).now_or_never().unwrap().unwrap()
     }
 
@@ -322,29 +322,29 @@ mod tests {
     }
 
     #[test]
-    fn accounts_take_turns_and_so_do_the_principals_of_an_account() {
+    fn accounts_are_served_in_rotation_and_so_are_the_principals_of_an_account() {
         let queue = FairQueue::new(QueueLimits { shared: 1, reserved: 0, waiting: 100 });
-        let mut turn = granted(&queue, 1, "job");
+        let mut slot = granted(&queue, 1, "job");
         let arrivals = [(1, "job"), (1, "job"), (1, "job"), (1, "web"), (2, "shop"), (2, "shop")];
         let mut requests = Vec::from(arrivals.map(|(account, user)| (user, waiting(&queue, account, user))));
 
         let mut order = Vec::new();
         while !requests.is_empty() {
-            drop(turn);
+            drop(slot);
             let mut polled = requests.iter_mut().enumerate();
             let (index, next) = polled.find_map(|(index, (_, it))| Some((index, it.now_or_never()?))).unwrap();
-            turn = next.unwrap();
+            slot = next.unwrap();
             order.push(requests.remove(index).0);
         }
         assert_eq!(order, ["job", "shop", "web", "shop", "job", "job"]);
-        drop(turn);
+        drop(slot);
         assert_idle(&queue);
     }
 
     #[test]
     fn a_full_queue_refuses_the_newest_request_of_the_busiest_caller() {
         let queue = FairQueue::new(QueueLimits { shared: 1, reserved: 0, waiting: 4 });
-        let _turn = granted(&queue, 1, "job");
+        let _slot = granted(&queue, 1, "job");
         let mut jobs: Vec<Request> = (0..4).map(|_| waiting(&queue, 1, "job")).collect();
         assert!(request(&queue, 1, "job").now_or_never().unwrap().is_none());
 
@@ -359,7 +359,7 @@ mod tests {
     #[test]
     fn many_principals_give_an_account_no_more_places() {
         let queue = FairQueue::new(QueueLimits { shared: 1, reserved: 0, waiting: 6 });
-        let _turn = granted(&queue, 1, "job");
+        let _slot = granted(&queue, 1, "job");
         let mut shop = [waiting(&queue, 2, "shop"), waiting(&queue, 2, "shop")];
         let _jobs = ["a", "b", "c", "d"].map(|user| waiting(&queue, 1, user));
 
@@ -368,16 +368,16 @@ mod tests {
     }
 
     #[test]
-    fn a_quiet_caller_does_not_wait_for_turns_that_a_busy_one_keeps() {
+    fn a_quiet_caller_does_not_wait_for_slots_that_a_busy_one_keeps() {
         let queue = FairQueue::new(QueueLimits { shared: 2, reserved: 16, waiting: 10 });
-        let mut jobs: Vec<Turn> = (0..3).map(|_| granted(&queue, 1, "job")).collect();
+        let mut jobs: Vec<Slot> = (0..3).map(|_| granted(&queue, 1, "job")).collect();
         let next_job = waiting(&queue, 1, "job");
 
         let colleagues = ["a", "b", "c"].map(|user| granted(&queue, 1, user));
         drop(waiting(&queue, 1, "d"));
         drop(granted(&queue, 2, "shop"));
 
-        // The last turn is the reserved one.
+        // The last slot is the reserved one.
         drop(jobs.pop());
         jobs.push(next_job.now_or_never().unwrap().unwrap());
         drop((jobs, colleagues));
@@ -385,27 +385,27 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_ends_frees_its_place_and_a_turn_that_it_has_not_seen() {
+    fn a_request_that_ends_frees_its_place_and_a_slot_that_it_has_not_seen() {
         let queue = FairQueue::new(QueueLimits { shared: 1, reserved: 0, waiting: 2 });
-        let turn = granted(&queue, 1, "job");
+        let slot = granted(&queue, 1, "job");
         (0..10).for_each(|_| drop(waiting(&queue, 1, "job")));
 
         let first = waiting(&queue, 1, "job");
         let second = waiting(&queue, 1, "job");
-        drop(turn);
+        drop(slot);
         drop(first);
         assert!(second.now_or_never().unwrap().is_some());
         assert_idle(&queue);
     }
 
     #[test]
-    fn threads_never_hold_more_turns_than_exist_and_lose_none() {
+    fn threads_never_hold_more_slots_than_exist_and_lose_none() {
         let queue = FairQueue::new(QueueLimits { shared: 2, reserved: 1, waiting: 3 });
         let held = AtomicUsize::new(0);
         let work = |account: u64| {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             for _ in 0..2_000 {
-                let Some(_turn) = runtime.block_on(request(&queue, account % 3, "job")) else { continue };
+                let Some(_slot) = runtime.block_on(request(&queue, account % 3, "job")) else { continue };
                 assert!(held.fetch_add(1, Ordering::SeqCst) < 3);
                 held.fetch_sub(1, Ordering::SeqCst);
             }

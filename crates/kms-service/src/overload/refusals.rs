@@ -31,7 +31,7 @@ const DELAY_MAX: Duration = Duration::from_secs(3);
 /// Why a caller was throttled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ThrottleCause {
-    /// Too many requests waited for a turn.
+    /// Too many requests waited for a slot.
     Overload,
     /// Too much slow cryptography waited for a worker thread.
     Workers,

@@ -58,10 +58,10 @@ async fn key_waits_for_its_material_and_is_used_with_it() {
     let waits = format!("{arn} is pending import.");
     assert_eq!(text(cluster.encrypt(HERE, &key_id, "x").await), waits);
     assert_eq!(text(cluster.rotate(HERE, &key_id).await), waits);
-    let door = cluster.door(HERE, &key_id).await;
-    assert_eq!(*door.parameters.key_id, arn.to_string());
-    assert_eq!(door.parameters.parameters_valid_to, cluster.now().plus(DAY));
-    let id = door.import(&[7; 32]).await.unwrap().unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    assert_eq!(*importer.parameters.key_id, arn.to_string());
+    assert_eq!(importer.parameters.parameters_valid_to, cluster.now().plus(DAY));
+    let id = importer.import(&[7; 32]).await.unwrap().unwrap();
     assert_eq!(state(&cluster, &key_id).await, KeyState::Enabled);
     assert_eq!(cluster.describe(HERE, &key_id).await.unwrap().current_key_material_id, Some(id));
     let blob = cluster.encrypt(HERE, &key_id, "imported").await.unwrap();
@@ -89,7 +89,7 @@ async fn each_origin_has_its_own_operations() {
     let refused = format!("{arn} origin is EXTERNAL which is not valid for this operation.");
     for imported in [false, true] {
         if imported {
-            cluster.door(HERE, &external).await.import(&[7; 32]).await.unwrap();
+            cluster.importer(HERE, &external).await.import(&[7; 32]).await.unwrap();
         }
         let key_id = external.clone();
         let enable = EnableKeyRotationRequest { key_id: key_id.clone(), rotation_period_in_days: None };
@@ -180,34 +180,34 @@ async fn a_token_is_valid_for_its_key_for_a_day_if_unaltered() {
         cluster.external_key(HERE, KeySpec::SymmetricDefault).await,
         cluster.external_key(HERE, KeySpec::SymmetricDefault).await,
     );
-    let door = cluster.door(HERE, &key_id).await;
-    let good = door.request(&[7; 32]);
+    let importer = cluster.importer(HERE, &key_id).await;
+    let good = importer.request(&[7; 32]);
     let elsewhere = ImportKeyMaterialRequest { key_id: other, ..good.clone() };
-    assert_eq!(door.send(elsewhere).await, Err(KmsError::InvalidImportToken));
+    assert_eq!(importer.send(elsewhere).await, Err(KmsError::InvalidImportToken));
     for at in 0..good.import_token.len() {
         let mut altered = good.clone();
         altered.import_token[at] ^= 1;
-        assert_eq!(door.send(altered).await, Err(KmsError::InvalidImportToken), "byte {at}");
+        assert_eq!(importer.send(altered).await, Err(KmsError::InvalidImportToken), "byte {at}");
     }
     let mut short = good.clone();
     short.import_token.pop();
-    assert_eq!(door.send(short).await, Err(KmsError::InvalidImportToken));
+    assert_eq!(importer.send(short).await, Err(KmsError::InvalidImportToken));
     // Material under another wrapping key, and unwrapped bytes.
-    let second = cluster.door(HERE, &key_id).await;
+    let second = cluster.importer(HERE, &key_id).await;
     let crossed = ImportKeyMaterialRequest {
         encrypted_key_material: second.request(&[7; 32]).encrypted_key_material,
         ..good.clone()
     };
-    assert_eq!(door.send(crossed).await, Err(KmsError::InvalidCiphertext));
+    assert_eq!(importer.send(crossed).await, Err(KmsError::InvalidCiphertext));
     let mut altered = good.clone();
     altered.encrypted_key_material[0] ^= 1;
-    assert_eq!(door.send(altered).await, Err(KmsError::InvalidCiphertext));
+    assert_eq!(importer.send(altered).await, Err(KmsError::InvalidCiphertext));
     let unwrapped = ImportKeyMaterialRequest { encrypted_key_material: vec![7; 32], ..good.clone() };
-    assert_eq!(door.send(unwrapped).await, Err(KmsError::service("Invalid encrypted key size.")));
+    assert_eq!(importer.send(unwrapped).await, Err(KmsError::service("Invalid encrypted key size.")));
     assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
     cluster.advance_days(1);
-    assert_eq!(door.send(good).await, Err(KmsError::ExpiredImportToken));
-    cluster.door(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
+    assert_eq!(importer.send(good).await, Err(KmsError::ExpiredImportToken));
+    cluster.importer(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
 }
 
 #[tokio::test]
@@ -215,16 +215,16 @@ async fn a_token_is_valid_for_a_real_day_even_if_days_are_configured_shorter() {
     let second = DayLength::new(Duration::from_secs(1));
     let cluster = Cluster::with_config(&[HERE], |config| config.day_length = second);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
-    assert_eq!(door.parameters.parameters_valid_to, cluster.now().plus(DAY));
+    let importer = cluster.importer(HERE, &key_id).await;
+    assert_eq!(importer.parameters.parameters_valid_to, cluster.now().plus(DAY));
     cluster.advance(DAY - Duration::from_millis(1));
     // During its validity the token needs the KEK that encrypted it.
     let epoch = *cluster.keyring(HERE).keks().last_key_value().unwrap().0;
     assert!(cluster.keyring(HERE).is_needed_by_imports(epoch, cluster.now()));
-    door.import(&[7; 32]).await.unwrap();
+    importer.import(&[7; 32]).await.unwrap();
     cluster.advance(Duration::from_millis(1));
     assert!(!cluster.keyring(HERE).is_needed_by_imports(epoch, cluster.now()));
-    assert_eq!(door.import(&[7; 32]).await, Err(KmsError::ExpiredImportToken));
+    assert_eq!(importer.import(&[7; 32]).await, Err(KmsError::ExpiredImportToken));
 }
 
 #[tokio::test]
@@ -241,9 +241,9 @@ async fn material_must_have_the_form_of_the_key_spec() {
         (KeySpec::Rsa2048, vec![p384, vec![7; 256]]),
     ] {
         let key_id = cluster.external_key(HERE, spec).await;
-        let door = cluster.door(HERE, &key_id).await;
+        let importer = cluster.importer(HERE, &key_id).await;
         for material in wrong {
-            let result = door.import(&material).await;
+            let result = importer.import(&material).await;
             assert!(is_incorrect(&result), "{spec} {} bytes: {result:?}", material.len());
         }
         assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
@@ -253,24 +253,24 @@ async fn material_must_have_the_form_of_the_key_spec() {
 #[tokio::test]
 async fn an_hmac_key_may_be_longer_than_its_hash() {
     let cluster = Cluster::new(&[HERE]);
-    let door = cluster.door(HERE, &cluster.external_key(HERE, KeySpec::Hmac256).await).await;
-    door.import(&[7; 128]).await.unwrap();
+    let importer = cluster.importer(HERE, &cluster.external_key(HERE, KeySpec::Hmac256).await).await;
+    importer.import(&[7; 128]).await.unwrap();
 }
 
 #[tokio::test]
 async fn expiration_model_and_date_go_together() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
+    let importer = cluster.importer(HERE, &key_id).await;
     let request = |expiration_model, valid_to: Option<Timestamp>| ImportKeyMaterialRequest {
         expiration_model,
         valid_to,
-        ..door.request(&[7; 32])
+        ..importer.request(&[7; 32])
     };
     use ExpirationModel::{KeyMaterialDoesNotExpire, KeyMaterialExpires};
     let missing = "A validTo date must be set if the ExpirationModel is KEY_MATERIAL_EXPIRES";
-    assert_eq!(door.send(request(None, None)).await.unwrap_err(), KmsError::service(missing));
-    assert_eq!(door.send(request(Some(KeyMaterialExpires), None)).await.unwrap_err(), KmsError::service(missing));
+    assert_eq!(importer.send(request(None, None)).await.unwrap_err(), KmsError::service(missing));
+    assert_eq!(importer.send(request(Some(KeyMaterialExpires), None)).await.unwrap_err(), KmsError::service(missing));
     let now = cluster.now();
     let year = Duration::from_secs(365 * 86_400);
     for (model, date) in [
@@ -279,17 +279,17 @@ async fn expiration_model_and_date_go_together() {
         (Some(KeyMaterialExpires), Timestamp::from_millis(0)),
         (Some(KeyMaterialExpires), now.plus(year + Duration::from_millis(1))),
     ] {
-        let refused = door.send(request(model, Some(date))).await;
+        let refused = importer.send(request(model, Some(date))).await;
         assert_matches!(refused, Err(KmsError::Validation(_)), "{model:?} {date:?}");
     }
     assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
-    door.send(request(None, Some(now.plus(year)))).await.unwrap();
+    importer.send(request(None, Some(now.plus(year)))).await.unwrap();
     let valid_to = |versions: Vec<kms_service::operations::list_key_rotations::RotationsListEntry>| {
         versions[0].import.as_ref().unwrap().valid_to
     };
     assert_eq!(valid_to(cluster.versions(HERE, &key_id).await), Some(now.plus(year)));
     // Importing the same material again changes only the date.
-    door.send(request(Some(KeyMaterialDoesNotExpire), None)).await.unwrap();
+    importer.send(request(Some(KeyMaterialDoesNotExpire), None)).await.unwrap();
     assert_eq!(valid_to(cluster.versions(HERE, &key_id).await), None);
 }
 
@@ -298,12 +298,12 @@ async fn no_key_is_rotated_to_material_that_has_outlasted_its_expiry() {
     let cluster = Cluster::new(&[HERE]);
     let single = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
     for key_id in [single, cluster.external_key_set(HERE, KeySpec::SymmetricDefault).await] {
-        cluster.door(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
-        let (door, valid_to) = (cluster.door(HERE, &key_id).await, Some(cluster.now().plus(DAY / 2)));
+        cluster.importer(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
+        let (importer, valid_to) = (cluster.importer(HERE, &key_id).await, Some(cluster.now().plus(DAY / 2)));
         let import_type = Some(kms_types::ImportType::NewKeyMaterial);
         let request =
-            ImportKeyMaterialRequest { expiration_model: None, valid_to, import_type, ..door.request(&[2; 32]) };
-        door.send(request).await.unwrap();
+            ImportKeyMaterialRequest { expiration_model: None, valid_to, import_type, ..importer.request(&[2; 32]) };
+        importer.send(request).await.unwrap();
         cluster.settle().await;
         // No background task runs afterwards, so the material stays as it does under a held date.
         cluster.advance_days(1);
@@ -316,13 +316,13 @@ async fn no_key_is_rotated_to_material_that_has_outlasted_its_expiry() {
 async fn expired_material_is_destroyed_in_time_and_comes_back_with_the_same_bytes() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
+    let importer = cluster.importer(HERE, &key_id).await;
     let expiring = |material: &[u8]| ImportKeyMaterialRequest {
         expiration_model: None,
         valid_to: Some(cluster.now().plus(DAY / 2)),
-        ..door.request(material)
+        ..importer.request(material)
     };
-    let id = door.send(expiring(&[7; 32])).await.unwrap().unwrap();
+    let id = importer.send(expiring(&[7; 32])).await.unwrap().unwrap();
     let blob = cluster.encrypt(HERE, &key_id, "before").await.unwrap();
     // Material of a disabled key expires too.
     cluster.at(HERE).disable_key(admin(DisableKeyRequest { key_id: key_id.clone() })).await.unwrap();
@@ -337,8 +337,8 @@ async fn expired_material_is_destroyed_in_time_and_comes_back_with_the_same_byte
     let enable = EnableKeyRequest { key_id: key_id.clone() };
     let refused = cluster.at(HERE).enable_key(admin(enable)).await;
     assert_eq!(text(refused), format!("{arn} is pending import."));
-    assert!(is_incorrect(&door.import(&[8; 32]).await));
-    assert_eq!(door.import(&[7; 32]).await.unwrap(), Some(id));
+    assert!(is_incorrect(&importer.import(&[8; 32]).await));
+    assert_eq!(importer.import(&[7; 32]).await.unwrap(), Some(id));
     assert_eq!(state(&cluster, &key_id).await, KeyState::Enabled);
     assert_eq!(cluster.decrypt(HERE, &blob).await.unwrap(), "before");
 }
@@ -349,8 +349,8 @@ async fn deletion_destroys_the_material_and_keeps_its_id() {
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
     // Deleting before any import is no error.
     assert_eq!(cluster.delete_import(HERE, &key_id, None).await.unwrap(), Some(String::new()));
-    let door = cluster.door(HERE, &key_id).await;
-    let id = door.import(&[7; 32]).await.unwrap().unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    let id = importer.import(&[7; 32]).await.unwrap().unwrap();
     let blob = cluster.encrypt(HERE, &key_id, "x").await.unwrap();
     for named in [None, Some(id), None] {
         assert_eq!(cluster.delete_import(HERE, &key_id, named).await.unwrap(), Some(id.to_string()));
@@ -361,7 +361,7 @@ async fn deletion_destroys_the_material_and_keeps_its_id() {
     let unknown = KeyMaterialId::from_bytes([1; 32]);
     let error = cluster.delete_import(HERE, &key_id, Some(unknown)).await.unwrap_err();
     assert_matches!(error, KmsError::KeyMaterialNotFound { .. });
-    door.import(&[7; 32]).await.unwrap();
+    importer.import(&[7; 32]).await.unwrap();
     assert_eq!(cluster.decrypt(HERE, &blob).await.unwrap(), "x");
 }
 
@@ -369,14 +369,14 @@ async fn deletion_destroys_the_material_and_keeps_its_id() {
 async fn a_key_pending_deletion_refuses_imports_and_keeps_its_state_without_material() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
-    door.import(&[7; 32]).await.unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    importer.import(&[7; 32]).await.unwrap();
     let request = ScheduleKeyDeletionRequest { key_id: key_id.clone(), pending_window_in_days: Some(7) };
     cluster.at(HERE).schedule_key_deletion(admin(request)).await.unwrap();
     let arn = cluster.describe(HERE, &key_id).await.unwrap().arn;
     let pending = format!("{arn} is pending deletion.");
-    assert_eq!(text(door.import(&[7; 32]).await), pending);
-    let parameters = cluster.import_parameters(HERE, &key_id, door.algorithm, WrappingKeySpec::Rsa2048).await;
+    assert_eq!(text(importer.import(&[7; 32]).await), pending);
+    let parameters = cluster.import_parameters(HERE, &key_id, importer.algorithm, WrappingKeySpec::Rsa2048).await;
     assert_eq!(text(parameters), pending);
     cluster.delete_import(HERE, &key_id, None).await.unwrap();
     assert_eq!((state(&cluster, &key_id).await, stored(&cluster, &key_id)), (KeyState::PendingDeletion, 0));
@@ -393,13 +393,13 @@ async fn a_key_pending_deletion_refuses_imports_and_keeps_its_state_without_mate
 async fn a_disabled_key_accepts_imports_and_deletions_of_material() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
-    door.import(&[7; 32]).await.unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    importer.import(&[7; 32]).await.unwrap();
     let caller = admin(()).caller;
     cluster.manage(HERE, KmsOperation::CreateGrant, &caller, &key_id).await.unwrap();
     cluster.manage(HERE, KmsOperation::CreateGrant, &caller, &key_id).await.unwrap();
     cluster.at(HERE).disable_key(admin(DisableKeyRequest { key_id: key_id.clone() })).await.unwrap();
-    let again = cluster.door(HERE, &key_id).await;
+    let again = cluster.importer(HERE, &key_id).await;
     again.import(&[7; 32]).await.unwrap();
     assert_eq!(state(&cluster, &key_id).await, KeyState::Disabled);
     cluster.delete_import(HERE, &key_id, None).await.unwrap();
@@ -421,12 +421,13 @@ async fn metadata_has_the_expiration_of_present_material() {
         (metadata.expiration_model, metadata.valid_to)
     };
     assert_eq!(shown().await, (None, None));
-    let door = cluster.door(HERE, &key_id).await;
+    let importer = cluster.importer(HERE, &key_id).await;
     let date = cluster.now().plus(DAY);
-    let expiring = ImportKeyMaterialRequest { expiration_model: None, valid_to: Some(date), ..door.request(&[7; 32]) };
-    door.send(expiring).await.unwrap();
+    let expiring =
+        ImportKeyMaterialRequest { expiration_model: None, valid_to: Some(date), ..importer.request(&[7; 32]) };
+    importer.send(expiring).await.unwrap();
     assert_eq!(shown().await, (Some(ExpirationModel::KeyMaterialExpires), Some(date)));
-    door.import(&[7; 32]).await.unwrap();
+    importer.import(&[7; 32]).await.unwrap();
     assert_eq!(shown().await, (Some(ExpirationModel::KeyMaterialDoesNotExpire), None));
     cluster.delete_import(HERE, &key_id, None).await.unwrap();
     assert_eq!(shown().await, (None, None));
@@ -436,9 +437,12 @@ async fn metadata_has_the_expiration_of_present_material() {
 async fn expired_material_looks_the_same_before_and_after_its_destruction() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
+    let importer = cluster.importer(HERE, &key_id).await;
     let valid_to = Some(cluster.now().plus(DAY));
-    door.send(ImportKeyMaterialRequest { expiration_model: None, valid_to, ..door.request(&[7; 32]) }).await.unwrap();
+    importer
+        .send(ImportKeyMaterialRequest { expiration_model: None, valid_to, ..importer.request(&[7; 32]) })
+        .await
+        .unwrap();
     let shown = async || (cluster.describe(HERE, &key_id).await.unwrap(), cluster.versions(HERE, &key_id).await);
 
     cluster.advance(DAY);
@@ -457,20 +461,20 @@ async fn new_material_waits_for_its_rotation() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
     let arn = cluster.describe(HERE, &key_id).await.unwrap().arn;
-    let door = cluster.door(HERE, &key_id).await;
-    let first = door.import(&[1; 32]).await.unwrap().unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    let first = importer.import(&[1; 32]).await.unwrap().unwrap();
     let nothing = format!("No available key material pending rotation for the key: {arn}.");
     assert_eq!(cluster.rotate(HERE, &key_id).await, Err(KmsError::MaterialState(nothing.clone())));
     let old = cluster.encrypt(HERE, &key_id, "old").await.unwrap();
 
-    let second = door.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap().unwrap();
+    let second = importer.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap().unwrap();
     let current = || async { cluster.describe(HERE, &key_id).await.unwrap().current_key_material_id };
     assert_eq!(current().await, Some(first));
     use KeyMaterialState as S;
     let expected = [(first, S::Current, true, false), (second, S::PendingRotation, true, false)];
     assert_eq!(versions(&cluster, &key_id).await, expected);
     // Only one material can wait. The message names the new and the waiting one.
-    let refused = text(door.import_as(ImportType::NewKeyMaterial, &[3; 32]).await);
+    let refused = text(importer.import_as(ImportType::NewKeyMaterial, &[3; 32]).await);
     let (start, rest) = refused.split_at("New key material (id: ".len());
     let (third, rest) = rest.split_at(64);
     assert_eq!(start, "New key material (id: ");
@@ -495,7 +499,7 @@ async fn new_material_waits_for_its_rotation() {
     cluster.delete_import(HERE, &key_id, Some(first)).await.unwrap();
     assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
     assert_eq!(current().await, Some(second));
-    door.import(&[1; 32]).await.unwrap();
+    importer.import(&[1; 32]).await.unwrap();
     assert_eq!(state(&cluster, &key_id).await, KeyState::Enabled);
     assert_eq!(cluster.decrypt(HERE, &old).await.unwrap(), "old");
 }
@@ -504,20 +508,20 @@ async fn new_material_waits_for_its_rotation() {
 async fn material_that_waits_can_be_replaced() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
-    let first = door.import(&[1; 32]).await.unwrap().unwrap();
-    let second = door.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap().unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    let first = importer.import(&[1; 32]).await.unwrap().unwrap();
+    let second = importer.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap().unwrap();
     cluster.delete_import(HERE, &key_id, Some(second)).await.unwrap();
     assert_eq!((state(&cluster, &key_id).await, stored(&cluster, &key_id)), (KeyState::Enabled, 1));
     assert_eq!(versions(&cluster, &key_id).await, [(first, KeyMaterialState::Current, true, false)]);
-    let third = door.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap().unwrap();
+    let third = importer.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap().unwrap();
     // Expiry also removes waiting material completely.
     let expiring = ImportKeyMaterialRequest {
         expiration_model: None,
         valid_to: Some(cluster.now().plus(Duration::from_secs(1))),
-        ..door.request(&[3; 32])
+        ..importer.request(&[3; 32])
     };
-    assert_eq!(door.send(expiring).await.unwrap(), Some(third));
+    assert_eq!(importer.send(expiring).await.unwrap(), Some(third));
     cluster.advance(Duration::from_secs(1));
     cluster.settle().await;
     assert_eq!(versions(&cluster, &key_id).await, [(first, KeyMaterialState::Current, true, false)]);
@@ -528,9 +532,9 @@ async fn material_that_waits_can_be_replaced() {
 async fn import_type_and_material_id_must_match_the_material() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
-    assert!(is_incorrect(&door.import_as(ImportType::ExistingKeyMaterial, &[1; 32]).await));
-    let first = door.import(&[1; 32]).await.unwrap().unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    assert!(is_incorrect(&importer.import_as(ImportType::ExistingKeyMaterial, &[1; 32]).await));
+    let first = importer.import(&[1; 32]).await.unwrap().unwrap();
     for (import_type, material, key_material_id) in [
         (Some(ImportType::NewKeyMaterial), [1; 32], None),
         (Some(ImportType::ExistingKeyMaterial), [2; 32], None),
@@ -538,25 +542,25 @@ async fn import_type_and_material_id_must_match_the_material() {
         (None, [1; 32], Some(KeyMaterialId::from_bytes([9; 32]))),
         (Some(ImportType::ExistingKeyMaterial), [2; 32], Some(first)),
     ] {
-        let request = ImportKeyMaterialRequest { import_type, key_material_id, ..door.request(&material) };
-        let result = door.send(request).await;
+        let request = ImportKeyMaterialRequest { import_type, key_material_id, ..importer.request(&material) };
+        let result = importer.send(request).await;
         assert!(is_incorrect(&result), "{import_type:?} {material:?} {key_material_id:?}: {result:?}");
     }
     let both = ImportKeyMaterialRequest {
         import_type: Some(ImportType::NewKeyMaterial),
         key_material_id: Some(first),
-        ..door.request(&[2; 32])
+        ..importer.request(&[2; 32])
     };
-    assert_matches!(door.send(both).await, Err(KmsError::Validation(_)));
+    assert_matches!(importer.send(both).await, Err(KmsError::Validation(_)));
     let named = ImportKeyMaterialRequest {
         import_type: Some(ImportType::ExistingKeyMaterial),
         key_material_id: Some(first),
         key_material_description: Some("the first".into()),
-        ..door.request(&[1; 32])
+        ..importer.request(&[1; 32])
     };
-    assert_eq!(door.send(named).await.unwrap(), Some(first));
+    assert_eq!(importer.send(named).await.unwrap(), Some(first));
     // A description stays until an import has another one.
-    door.import(&[1; 32]).await.unwrap();
+    importer.import(&[1; 32]).await.unwrap();
     let version = cluster.versions(HERE, &key_id).await.remove(0).import.unwrap();
     assert_eq!((version.description.as_str(), version.is_imported), ("the first", true));
 }
@@ -571,33 +575,36 @@ async fn only_symmetric_keys_change_their_material() {
         (KeySpec::EccNistP256, pair(KeySpec::EccNistP256), pair(KeySpec::EccNistP256)),
     ] {
         let key_id = cluster.external_key(HERE, spec).await;
-        let door = cluster.door(HERE, &key_id).await;
+        let importer = cluster.importer(HERE, &key_id).await;
         for (name, request) in [
             (
                 "ImportType",
-                ImportKeyMaterialRequest { import_type: Some(ImportType::NewKeyMaterial), ..door.request(&material) },
+                ImportKeyMaterialRequest {
+                    import_type: Some(ImportType::NewKeyMaterial),
+                    ..importer.request(&material)
+                },
             ),
             (
                 "KeyMaterialDescription",
-                ImportKeyMaterialRequest { key_material_description: Some("d".into()), ..door.request(&material) },
+                ImportKeyMaterialRequest { key_material_description: Some("d".into()), ..importer.request(&material) },
             ),
             (
                 "KeyMaterialId",
                 ImportKeyMaterialRequest {
                     key_material_id: Some(KeyMaterialId::from_bytes([1; 32])),
-                    ..door.request(&material)
+                    ..importer.request(&material)
                 },
             ),
         ] {
             let refused = format!("{name} is supported only for symmetric encryption KMS keys.");
-            assert_eq!(door.send(request).await.unwrap_err(), KmsError::service(refused));
+            assert_eq!(importer.send(request).await.unwrap_err(), KmsError::service(refused));
         }
-        assert_eq!(door.import(&material).await.unwrap(), None);
-        assert!(is_incorrect(&door.import(&other).await), "{spec}");
+        assert_eq!(importer.import(&material).await.unwrap(), None);
+        assert!(is_incorrect(&importer.import(&other).await), "{spec}");
         assert_eq!(cluster.delete_import(HERE, &key_id, None).await.unwrap(), None);
         assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
-        assert!(is_incorrect(&door.import(&other).await), "{spec}");
-        door.import(&material).await.unwrap();
+        assert!(is_incorrect(&importer.import(&other).await), "{spec}");
+        importer.import(&material).await.unwrap();
         assert_eq!(state(&cluster, &key_id).await, KeyState::Enabled);
         assert_eq!(cluster.rotate(HERE, &key_id).await, Err(KmsError::UnsupportedOperation(None)));
     }
@@ -608,11 +615,11 @@ async fn rotations_to_imported_material_count_against_the_limit() {
     let cluster = Cluster::with_config(&[HERE], |config| config.quotas.on_demand_rotations_per_key = 1);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
     let arn = cluster.describe(HERE, &key_id).await.unwrap().arn;
-    let door = cluster.door(HERE, &key_id).await;
-    door.import(&[1; 32]).await.unwrap();
-    door.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
+    let importer = cluster.importer(HERE, &key_id).await;
+    importer.import(&[1; 32]).await.unwrap();
+    importer.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
     cluster.rotate(HERE, &key_id).await.unwrap();
-    door.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap();
+    importer.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap();
     let limit = format!(
         "The on-demand rotations limit has been reached for the given keyId. No more on-demand rotations can be \
          performed for this key: {arn}"

@@ -116,10 +116,10 @@ async fn a_destroyed_key_cannot_be_used_from_the_cache() {
 async fn deleted_and_expired_material_leaves_the_cache() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
+    let importer = cluster.importer(HERE, &key_id).await;
     let caller = admin(()).caller;
     let encrypt = || cluster.perform(HERE, KmsOperation::Encrypt, &caller, &key_id, b"", false);
-    door.import(&[7; 32]).await.unwrap();
+    importer.import(&[7; 32]).await.unwrap();
     encrypt().await.unwrap();
     prepared_keys(&cluster, 1);
     cluster.delete_import(HERE, &key_id, None).await.unwrap();
@@ -129,9 +129,9 @@ async fn deleted_and_expired_material_leaves_the_cache() {
     let expiring = ImportKeyMaterialRequest {
         expiration_model: Some(ExpirationModel::KeyMaterialExpires),
         valid_to: Some(valid_to),
-        ..door.request(&[7; 32])
+        ..importer.request(&[7; 32])
     };
-    door.send(expiring).await.unwrap();
+    importer.send(expiring).await.unwrap();
     encrypt().await.unwrap();
     let described = cluster.describe(HERE, &key_id).await.unwrap();
     let expected = (Some(ExpirationModel::KeyMaterialExpires), Some(valid_to));

@@ -1,4 +1,4 @@
-//! Turns, and the work that leaves the threads that serve requests.
+//! Slots, and the work that leaves the threads that serve requests.
 
 use super::support::uses::{sign, verify};
 use super::support::{Cluster, admin, admin_of};
@@ -13,48 +13,48 @@ use std::time::Duration;
 const HERE: &str = "us-east-1";
 const OTHER_ACCOUNT: &str = "777788889999";
 
-/// Takes turns for the administrator until the next request would wait. Each caller keeps its turn.
-fn take_all_turns(service: &Service, lane: Lane) -> Vec<Caller> {
+/// Takes slots for the administrator until the next request would wait. Each caller keeps its slot.
+fn take_all_slots(service: &Service, lane: Lane) -> Vec<Caller> {
     let callers = std::iter::repeat_with(|| admin(()).caller);
-    callers.take_while(|caller| service.take_turn(caller, lane).now_or_never() == Some(Ok(()))).collect()
+    callers.take_while(|caller| service.take_slot(caller, lane).now_or_never() == Some(Ok(()))).collect()
 }
 
 #[test]
-fn changes_that_wait_leave_the_turns_for_cryptography_and_those_of_other_accounts() {
+fn changes_that_wait_leave_the_slots_for_cryptography_and_those_of_other_accounts() {
     let cluster = Cluster::with_config(&[HERE], |config| config.requests_max = 64);
     let service = cluster.at(HERE);
-    let changes = take_all_turns(service, Lane::Slow);
-    let reads = take_all_turns(service, Lane::Immediate);
+    let changes = take_all_slots(service, Lane::Slow);
+    let reads = take_all_slots(service, Lane::Immediate);
     assert_eq!((changes.len(), reads.len()), (64 + 4, 8 + 1));
 
     for lane in [Lane::Slow, Lane::Immediate] {
-        assert_eq!(service.take_turn(&admin_of(OTHER_ACCOUNT, ()).caller, lane).now_or_never(), Some(Ok(())));
+        assert_eq!(service.take_slot(&admin_of(OTHER_ACCOUNT, ()).caller, lane).now_or_never(), Some(Ok(())));
     }
 }
 
 #[tokio::test]
-async fn a_turn_that_comes_too_late_throttles_its_request() {
-    let cluster = Cluster::with_config(&[HERE], |config| config.turn_deadline = Duration::ZERO);
+async fn a_slot_that_comes_too_late_throttles_its_request() {
+    let cluster = Cluster::with_config(&[HERE], |config| config.slot_deadline = Duration::ZERO);
     let service = cluster.at(HERE);
-    let holders = take_all_turns(service, Lane::Slow);
-    assert_eq!(holders.len(), 64, "only a free shared turn takes no time");
+    let holders = take_all_slots(service, Lane::Slow);
+    assert_eq!(holders.len(), 64, "only a free shared slot takes no time");
 
     let caller = admin(()).caller;
-    assert_eq!(service.take_turn(&caller, Lane::Slow).await, Err(KmsError::Throttled));
+    assert_eq!(service.take_slot(&caller, Lane::Slow).await, Err(KmsError::Throttled));
     assert_eq!(caller.details().collected().throttled, Some(ThrottleCause::Overload));
 }
 
 #[tokio::test]
-async fn a_request_that_goes_to_a_worker_passes_its_turn_on() {
+async fn a_request_that_goes_to_a_worker_passes_its_slot_on() {
     let cluster = Cluster::new(&[HERE]);
     let service = cluster.at(HERE);
     let key_id = cluster.key_of(HERE, KeySpec::EccNistP521, KeyUsage::SignVerify).await;
-    let holders = take_all_turns(service, Lane::Immediate);
+    let holders = take_all_slots(service, Lane::Immediate);
 
     let signing_algorithm = KeySpec::EccNistP521.signing_algorithms()[0];
     let request = SignRequest { signing_algorithm, ..sign(&key_id, false) };
     service.sign(Authenticated { caller: holders[0].clone(), request }).await.unwrap();
-    assert_eq!(take_all_turns(service, Lane::Immediate).len(), 1);
+    assert_eq!(take_all_slots(service, Lane::Immediate).len(), 1);
 }
 
 #[tokio::test]

@@ -213,7 +213,7 @@ async fn imported_material_returns_with_its_key() {
         before.external_key(HERE, KeySpec::SymmetricDefault).await,
         before.external_key_set(HERE, KeySpec::SymmetricDefault).await,
     ] {
-        before.door(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
+        before.importer(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
         let blob = before.encrypt(HERE, &key_id, "text").await.unwrap();
         before.settle().await;
         let backup = back_up(&before).await;
@@ -354,12 +354,12 @@ async fn a_region_that_awaits_changes_from_its_folder_does_not_say_that_anything
 async fn a_region_that_waits_for_its_folder_imports_known_material_only() {
     let cluster = cluster();
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(HERE, &key_id).await;
+    let importer = cluster.importer(HERE, &key_id).await;
     cluster.at(HERE).published().set_folder(false, true);
-    assert_matches!(door.import(&[7; 32]).await, Err(KmsError::Restoring));
+    assert_matches!(importer.import(&[7; 32]).await, Err(KmsError::Restoring));
     for waits in [false, true] {
         cluster.at(HERE).published().set_folder(false, waits);
-        door.import(&[7; 32]).await.unwrap();
+        importer.import(&[7; 32]).await.unwrap();
     }
 }
 
@@ -516,7 +516,7 @@ async fn imported_versions_of_another_regions_backup_are_added_to_the_key_set() 
     let before = two_regions(0);
     let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
     let import = async |at, material: &[u8]| {
-        before.door(at, &key_id).await.import(material).await.unwrap();
+        before.importer(at, &key_id).await.import(material).await.unwrap();
         before.settle().await;
     };
     import(HERE, &[1; 32]).await;
@@ -525,7 +525,7 @@ async fn imported_versions_of_another_regions_backup_are_added_to_the_key_set() 
     import(THERE, &[1; 32]).await;
     let older = (in_new_cluster(&before), back_up_at(&before, HERE).await);
     before.advance_days(1);
-    before.door(HERE, &key_id).await.import_as(kms_types::ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
+    before.importer(HERE, &key_id).await.import_as(kms_types::ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
     before.settle().await;
     import(THERE, &[2; 32]).await;
     before.rotate(HERE, &key_id).await.unwrap();
@@ -549,7 +549,7 @@ async fn a_replica_that_the_control_log_has_lost_gets_its_import_back_once_it_is
     let before = two_regions(0);
     let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
     let import = async |at| {
-        before.door(at, &key_id).await.import(&[1; 32]).await.unwrap();
+        before.importer(at, &key_id).await.import(&[1; 32]).await.unwrap();
         before.settle().await;
     };
     import(HERE).await;
@@ -581,7 +581,7 @@ async fn a_source_is_not_merged_while_its_import_waits_for_a_replica() {
     let before = two_regions(0);
     let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
     let import = async |cluster: &Cluster, at| {
-        cluster.door(at, &key_id).await.import(&[1; 32]).await.unwrap();
+        cluster.importer(at, &key_id).await.import(&[1; 32]).await.unwrap();
         cluster.settle().await;
     };
     import(&before, HERE).await;
@@ -609,7 +609,7 @@ async fn a_deletion_in_a_store_that_knows_no_version_keeps_an_earlier_import_awa
     let before = two_regions(0);
     let key_id = before.external_key(HERE, KeySpec::SymmetricDefault).await;
     let without_import = (terms(&before), back_up(&before).await);
-    before.door(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
+    before.importer(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
     let blob = before.encrypt(HERE, &key_id, "text").await.unwrap();
     let (mut terms, backup) = (terms(&before), back_up(&before).await);
 

@@ -31,11 +31,11 @@ fn stored(cluster: &Cluster, at: &str, key_id: &str) -> usize {
 /// Creates a key with replicas in B and C and imports the same material into all three Regions.
 async fn imported_everywhere(cluster: &Cluster, material: &[u8]) -> String {
     let key_id = cluster.external_key_set(A, KeySpec::SymmetricDefault).await;
-    cluster.door(A, &key_id).await.import(material).await.unwrap();
+    cluster.importer(A, &key_id).await.import(material).await.unwrap();
     for replica in [B, C] {
         cluster.replicate(A, &key_id, replica).await.unwrap();
         cluster.settle().await;
-        cluster.door(replica, &key_id).await.import(material).await.unwrap();
+        cluster.importer(replica, &key_id).await.import(material).await.unwrap();
     }
     cluster.settle().await;
     key_id
@@ -49,7 +49,7 @@ async fn a_replica_needs_the_same_material_and_then_decrypts_the_same_ciphertext
     assert_eq!(state(&cluster, A, &key_id).await, KeyState::PendingImport);
     let refused = cluster.replicate(A, &key_id, B).await.unwrap_err();
     assert_eq!(refused.to_string(), format!("{arn} is pending import."));
-    let id = cluster.door(A, &key_id).await.import(&[1; 32]).await.unwrap();
+    let id = cluster.importer(A, &key_id).await.import(&[1; 32]).await.unwrap();
     assert_eq!(state(&cluster, A, &key_id).await, KeyState::Enabled);
     let blob = cluster.encrypt(A, &key_id, "from A").await.unwrap();
 
@@ -57,10 +57,10 @@ async fn a_replica_needs_the_same_material_and_then_decrypts_the_same_ciphertext
     cluster.settle().await;
     assert_eq!((state(&cluster, B, &key_id).await, stored(&cluster, B, &key_id)), (KeyState::PendingImport, 0));
     assert_eq!(cluster.describe(B, &key_id).await.unwrap().current_key_material_id, id);
-    let door = cluster.door(B, &key_id).await;
-    let wrong = door.import(&[2; 32]).await;
+    let importer = cluster.importer(B, &key_id).await;
+    let wrong = importer.import(&[2; 32]).await;
     assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)));
-    assert_eq!(door.import_as(ImportType::ExistingKeyMaterial, &[1; 32]).await.unwrap(), id);
+    assert_eq!(importer.import_as(ImportType::ExistingKeyMaterial, &[1; 32]).await.unwrap(), id);
     assert_eq!(state(&cluster, B, &key_id).await, KeyState::Enabled);
     assert_eq!(cluster.decrypt(B, &blob).await.unwrap(), "from A");
     let back = cluster.encrypt(B, &key_id, "from B").await.unwrap();
@@ -71,7 +71,7 @@ async fn a_replica_needs_the_same_material_and_then_decrypts_the_same_ciphertext
 async fn imported_material_is_never_sent_to_other_regions() {
     let cluster = Cluster::new(&[A, B, C]);
     let key_id = imported_everywhere(&cluster, &[1; 32]).await;
-    cluster.door(A, &key_id).await.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
+    cluster.importer(A, &key_id).await.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
     cluster.settle().await;
     let key_id = KeyId::parse(&key_id).unwrap();
     for command in cluster.control_commands() {
@@ -101,31 +101,31 @@ async fn new_material_becomes_current_after_all_imports_by_a_rotation_of_the_pri
     assert_eq!(cluster.rotate(A, &key_id).await, nothing());
 
     // A replica refuses material that its primary does not have.
-    let door_b = cluster.door(B, &key_id).await;
-    let refused = door_b.import_as(ImportType::NewKeyMaterial, &[2; 32]).await;
+    let importer_b = cluster.importer(B, &key_id).await;
+    let refused = importer_b.import_as(ImportType::NewKeyMaterial, &[2; 32]).await;
     assert_matches!(refused, Err(KmsError::UnsupportedOperation(Some(_))));
 
-    let door_a = cluster.door(A, &key_id).await;
+    let importer_a = cluster.importer(A, &key_id).await;
     let described = ImportKeyMaterialRequest {
         import_type: Some(ImportType::NewKeyMaterial),
         key_material_description: Some("second".into()),
-        ..door_a.request(&[2; 32])
+        ..importer_a.request(&[2; 32])
     };
-    let second = door_a.send(described).await.unwrap().unwrap();
+    let second = importer_a.send(described).await.unwrap().unwrap();
     cluster.settle().await;
     let waits = S::PendingMultiRegionImportAndRotation;
     assert_eq!(versions(&cluster, A, &key_id).await, [(first, S::Current, true), (second, waits, true)]);
     assert_eq!(versions(&cluster, B, &key_id).await, [(first, S::Current, true), (second, waits, false)]);
     assert_eq!(cluster.versions(B, &key_id).await[1].import.as_ref().unwrap().description, "second");
-    let refused = door_a.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap_err().to_string();
+    let refused = importer_a.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap_err().to_string();
     assert!(refused.ends_with(&format!("(id: {second}) is pending rotation.")), "{refused}");
     // Missing material that waits for its rotation does not change the key state.
     assert_eq!(state(&cluster, B, &key_id).await, KeyState::Enabled);
 
-    door_b.import(&[2; 32]).await.unwrap();
+    importer_b.import(&[2; 32]).await.unwrap();
     cluster.settle().await;
     assert_eq!(cluster.rotate(A, &key_id).await, nothing());
-    cluster.door(C, &key_id).await.import_as(ImportType::ExistingKeyMaterial, &[2; 32]).await.unwrap();
+    cluster.importer(C, &key_id).await.import_as(ImportType::ExistingKeyMaterial, &[2; 32]).await.unwrap();
     cluster.settle().await;
     for at in [A, B, C] {
         let expected = [(first, S::Current, true), (second, S::PendingRotation, true)];
@@ -154,11 +154,11 @@ async fn deleting_staged_material_withdraws_it_everywhere_on_the_primary_and_loc
     let cluster = Cluster::new(&[A, B, C]);
     let key_id = imported_everywhere(&cluster, &[1; 32]).await;
     let first = versions(&cluster, A, &key_id).await[0].0;
-    let door = cluster.door(A, &key_id).await;
-    let second = door.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap().unwrap();
+    let importer = cluster.importer(A, &key_id).await;
+    let second = importer.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap().unwrap();
     cluster.settle().await;
     for replica in [B, C] {
-        cluster.door(replica, &key_id).await.import(&[2; 32]).await.unwrap();
+        cluster.importer(replica, &key_id).await.import(&[2; 32]).await.unwrap();
     }
     cluster.settle().await;
     cluster.delete_import(B, &key_id, Some(second)).await.unwrap();
@@ -178,7 +178,7 @@ async fn deleting_staged_material_withdraws_it_everywhere_on_the_primary_and_loc
         assert_eq!((stored(&cluster, at, &key_id), state(&cluster, at, &key_id).await), (1, KeyState::Enabled));
     }
     // Other material can be imported instead.
-    door.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap();
+    importer.import_as(ImportType::NewKeyMaterial, &[3; 32]).await.unwrap();
 }
 
 #[tokio::test]
@@ -186,13 +186,13 @@ async fn deletion_and_expiry_in_one_region_do_not_affect_the_others() {
     let cluster = Cluster::new(&[A, B, C]);
     let key_id = imported_everywhere(&cluster, &[1; 32]).await;
     let blob = cluster.encrypt(A, &key_id, "x").await.unwrap();
-    let door = cluster.door(C, &key_id).await;
+    let importer = cluster.importer(C, &key_id).await;
     let expiring = ImportKeyMaterialRequest {
         expiration_model: None,
         valid_to: Some(cluster.now().plus(Duration::from_secs(60))),
-        ..door.request(&[1; 32])
+        ..importer.request(&[1; 32])
     };
-    door.send(expiring).await.unwrap();
+    importer.send(expiring).await.unwrap();
     cluster.delete_import(A, &key_id, None).await.unwrap();
     cluster.advance(Duration::from_secs(60));
     cluster.settle().await;
@@ -201,10 +201,10 @@ async fn deletion_and_expiry_in_one_region_do_not_affect_the_others() {
     }
     assert_eq!(cluster.decrypt(B, &blob).await.unwrap(), "x");
     for at in [A, C] {
-        let door = cluster.door(at, &key_id).await;
-        let wrong = door.import(&[2; 32]).await;
+        let importer = cluster.importer(at, &key_id).await;
+        let wrong = importer.import(&[2; 32]).await;
         assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)), "{at}: {wrong:?}");
-        door.import(&[1; 32]).await.unwrap();
+        importer.import(&[1; 32]).await.unwrap();
         assert_eq!(cluster.decrypt(at, &blob).await.unwrap(), "x");
     }
 }
@@ -217,17 +217,17 @@ async fn only_the_first_import_of_a_material_needs_a_majority() {
     for other in [B, C] {
         cluster.set_link(other, Link::Away);
     }
-    let door = cluster.door(A, &fresh).await;
-    assert_eq!(door.import(&[1; 32]).await, Err(KmsError::DependencyTimeout));
+    let importer = cluster.importer(A, &fresh).await;
+    assert_eq!(importer.import(&[1; 32]).await, Err(KmsError::DependencyTimeout));
     assert_eq!((state(&cluster, A, &fresh).await, stored(&cluster, A, &fresh)), (KeyState::PendingImport, 0));
     cluster.delete_import(A, &key_id, None).await.unwrap();
-    cluster.door(A, &key_id).await.import(&[1; 32]).await.unwrap();
+    cluster.importer(A, &key_id).await.import(&[1; 32]).await.unwrap();
     let blob = cluster.encrypt(A, &key_id, "alone").await.unwrap();
     assert_eq!(cluster.decrypt(A, &blob).await.unwrap(), "alone");
     for other in [B, C] {
         cluster.set_link(other, Link::Up);
     }
-    door.import(&[1; 32]).await.unwrap();
+    importer.import(&[1; 32]).await.unwrap();
     cluster.settle().await;
     assert_eq!(state(&cluster, A, &fresh).await, KeyState::Enabled);
 }
@@ -237,13 +237,13 @@ async fn a_lagging_replica_catches_up_before_it_refuses_material() {
     let cluster = Cluster::new(&[A, B, C]);
     let key_id = imported_everywhere(&cluster, &[1; 32]).await;
     cluster.set_link(B, Link::Lagging);
-    let door = cluster.door(A, &key_id).await;
-    let second = door.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
-    assert_eq!(cluster.door(B, &key_id).await.import(&[2; 32]).await.unwrap(), second);
+    let importer = cluster.importer(A, &key_id).await;
+    let second = importer.import_as(ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
+    assert_eq!(cluster.importer(B, &key_id).await.import(&[2; 32]).await.unwrap(), second);
     // Without a majority the Region cannot find out which material the primary has.
     cluster.set_link(A, Link::Away);
     cluster.set_link(C, Link::Away);
-    let unknown = cluster.door(B, &key_id).await.import(&[3; 32]).await;
+    let unknown = cluster.importer(B, &key_id).await.import(&[3; 32]).await;
     assert_eq!(unknown, Err(KmsError::DependencyTimeout));
 }
 
@@ -251,17 +251,17 @@ async fn a_lagging_replica_catches_up_before_it_refuses_material() {
 async fn an_interrupted_import_is_continued() {
     let cluster = Cluster::new(&[A, B, C]);
     let key_id = cluster.external_key_set(A, KeySpec::SymmetricDefault).await;
-    let door = cluster.door(A, &key_id).await;
+    let importer = cluster.importer(A, &key_id).await;
     // The command of the control log is committed, but this Region's own queue is full.
     cluster.regional(A).set_full(true);
-    assert_eq!(door.import_as(ImportType::NewKeyMaterial, &[1; 32]).await, Err(KmsError::Throttled));
+    assert_eq!(importer.import_as(ImportType::NewKeyMaterial, &[1; 32]).await, Err(KmsError::Throttled));
     cluster.regional(A).set_full(false);
     cluster.settle().await;
     assert_eq!(state(&cluster, A, &key_id).await, KeyState::PendingImport);
-    door.import_as(ImportType::NewKeyMaterial, &[1; 32]).await.unwrap();
+    importer.import_as(ImportType::NewKeyMaterial, &[1; 32]).await.unwrap();
     cluster.settle().await;
     assert_eq!(state(&cluster, A, &key_id).await, KeyState::Enabled);
-    let known = door.import_as(ImportType::NewKeyMaterial, &[1; 32]).await;
+    let known = importer.import_as(ImportType::NewKeyMaterial, &[1; 32]).await;
     assert_matches!(known, Err(KmsError::IncorrectKeyMaterial(_)));
 }
 
@@ -271,19 +271,19 @@ async fn every_region_of_an_asymmetric_key_needs_the_same_private_key() {
     let key_id = cluster.external_key_set(A, KeySpec::EccNistP256).await;
     let pair = || generate_data_key_pair(KeySpec::EccNistP256, cluster.entropy()).unwrap().private_key_der.to_vec();
     let (material, other) = (pair(), pair());
-    cluster.door(A, &key_id).await.import(&material).await.unwrap();
+    cluster.importer(A, &key_id).await.import(&material).await.unwrap();
     cluster.replicate(A, &key_id, B).await.unwrap();
     cluster.settle().await;
     for at in [A, B] {
-        let door = cluster.door(at, &key_id).await;
-        let wrong = door.import(&other).await;
+        let importer = cluster.importer(at, &key_id).await;
+        let wrong = importer.import(&other).await;
         assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)), "{at}: {wrong:?}");
-        door.import(&material).await.unwrap();
+        importer.import(&material).await.unwrap();
         assert_eq!(state(&cluster, at, &key_id).await, KeyState::Enabled, "{at}");
     }
     cluster.delete_import(A, &key_id, None).await.unwrap();
     cluster.settle().await;
-    let wrong = cluster.door(A, &key_id).await.import(&other).await;
+    let wrong = cluster.importer(A, &key_id).await.import(&other).await;
     assert_matches!(wrong, Err(KmsError::IncorrectKeyMaterial(_)));
     assert_eq!(state(&cluster, B, &key_id).await, KeyState::Enabled);
 }

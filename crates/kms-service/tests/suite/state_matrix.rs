@@ -118,12 +118,12 @@ impl Cell {
         if !self.is_external() || !(again || present) {
             return None;
         }
-        let door = cluster.door(HERE, key_id).await;
+        let importer = cluster.importer(HERE, key_id).await;
         if present {
-            door.import(&[7; 32]).await.unwrap();
+            importer.import(&[7; 32]).await.unwrap();
             cluster.settle().await;
         }
-        Some(door.request(&[7; 32]))
+        Some(importer.request(&[7; 32]))
     }
 
     async fn enter_state(self, cluster: &Cluster, key_id: &str) {

@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_node_keeps_what_belongs_to_its_machine_and_never_founds() {
+    fn a_new_node_keeps_what_belongs_to_its_machine_and_never_bootstraps() {
         let (same, moved) = (continued("one"), continued("two"));
         for new in [&same, &moved] {
             assert!(new.is_for(4) && !new.names_root_key_file());

@@ -54,8 +54,8 @@ impl RootKey {
                     _ => format!("Copy the present [root_key] ({provider}) into the node.toml beside it"),
                 };
                 return Err(configuration_error(format!(
-                    "{} is a root key that {region} has replaced. {remedy}, or remove the file to give the Region a new root \
-                     key; nothing was changed",
+                    "{} is a root key that {region} has replaced. {remedy}, or remove the file and add \
+                     --new-root-key; nothing was changed",
                     local.display()
                 ))
                 .into());

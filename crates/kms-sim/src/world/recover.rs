@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 pub(crate) enum Recovery {
     /// The survivors continue.
     Group,
-    /// No store was left, and a new cluster was founded.
+    /// No store was left, and a new cluster was bootstrapped.
     NewCluster,
 }
 
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// Founds a new cluster of all Regions, with new root keys.
+    /// Bootstraps a new cluster of all Regions, with new root keys.
     fn found_again(&mut self) {
         let all: Vec<usize> = (0..self.sites.len()).collect();
         self.in_flight.clear();

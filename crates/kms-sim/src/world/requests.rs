@@ -8,7 +8,7 @@ use kms_core::control::{
     ActivateMaterial, AddReplica, ControlBody, KeySet, RestoreKeySet, SetRotation, StageMaterial, UpdatePrimary,
 };
 use kms_core::recovery::copies::Departure;
-use kms_core::recovery::set_aside::is_held;
+use kms_core::recovery::quarantine::is_held;
 use kms_core::regional::{KeyRecord, RegionalBody, ScheduleDeletion};
 use kms_types::{KeyId, KeyMaterialId, KeyState, KmsOperation, RotationType, limits};
 use std::collections::{BTreeMap, BTreeSet};

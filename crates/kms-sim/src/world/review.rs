@@ -5,7 +5,7 @@ use super::World;
 use super::access::Withdrawal;
 use kms_core::control::HolderStatus;
 use kms_core::recovery::behind::{Baseline, Knowledge};
-use kms_core::regional::{KeyDate, RegionalBody, Resolution};
+use kms_core::regional::{RegionalBody, Resolution, ScheduledDestruction};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,11 +57,11 @@ impl World {
         let regional = Arc::clone(&self.sites[at].disk.regional);
         let site = &self.sites[at];
         // An operator is slower than a node's report that a key is ready, before which the node holds a waiting deletion again.
-        let is_returning = |date: &KeyDate| {
+        let is_returning = |date: &ScheduledDestruction| {
             let holder = site.view.state.key_set(&date.key_id).and_then(|set| set.holders.get(&site.region));
             date.at.is_none() && holder.is_some_and(|holder| holder.status != HolderStatus::Ready)
         };
-        let dates: Vec<KeyDate> =
+        let dates: Vec<ScheduledDestruction> =
             regional.held_dates(None).copied().filter(|it| site.baseline.is_none() && !is_returning(it)).collect();
         for date in &dates {
             let is_wanted = match date.material_id {
@@ -72,7 +72,7 @@ impl World {
                 self.allow(at, date.key_id, |it| *it == Withdrawal::Import(material_id));
             }
             let resolution = if is_wanted { Resolution::Apply } else { Resolution::Discard };
-            self.submit(at, RegionalBody::ResolveDates(BTreeSet::from([*date]), resolution));
+            self.submit(at, RegionalBody::ResolveSuspensions(BTreeSet::from([*date]), resolution));
         }
         !dates.is_empty()
     }

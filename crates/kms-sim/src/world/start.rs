@@ -40,7 +40,7 @@ impl Start {
 }
 
 impl World {
-    /// Founds a cluster whose first Regions are members. The last Region may be a witness.
+    /// Bootstraps a cluster whose first Regions are members. The last Region may be a witness.
     #[must_use]
     pub fn found(regions: usize, members: usize, with_witness: bool) -> Self {
         let mut world = Self {
@@ -77,9 +77,9 @@ impl World {
         let founders: Vec<NewMember> = (0..members).map(|at| self.new_member(at)).collect();
         (self.latest, self.cluster) = (View { index: self.latest.index, ..View::default() }, self.draw());
         founders.iter().for_each(|member| self.start_node(member));
-        let founding =
+        let bootstrap =
             [ControlBody::RaiseFormat(FormatLevel::LATEST), ControlBody::Membership(MembershipBody::Record(founders))];
-        for body in founding {
+        for body in bootstrap {
             let proposal_id = ProposalId(u128::from(self.draw()).to_be_bytes());
             let command = ControlCommand { proposal_id, region: cast::region(0), at: self.now, body };
             Arc::make_mut(&mut self.latest.state).apply(Default::default(), &command);

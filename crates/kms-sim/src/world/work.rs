@@ -40,12 +40,12 @@ impl World {
             day: Self::day(),
         };
         let task = place.next_task(key_id);
-        if !matches!(task, Some(Task::SetAside(_))) && self.knowledge(at) == Knowledge::Current {
+        if !matches!(task, Some(Task::Quarantine(_))) && self.knowledge(at) == Knowledge::Current {
             self.sites[at].disk.set_aside.remove(key_id);
         }
         match task {
             None => false,
-            Some(Task::SetAside(destroy)) => self.keep_set_aside(at, *key_id, destroy),
+            Some(Task::Quarantine(destroy)) => self.keep_set_aside(at, *key_id, destroy),
             Some(Task::Submit(body)) => self.submit(at, body),
             Some(Task::SubmitOnceCertain(body)) => self.is_certain(at) && self.submit(at, body),
             Some(Task::Propose(body)) => self.propose(at, body),

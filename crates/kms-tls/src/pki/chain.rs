@@ -25,7 +25,7 @@ pub enum ChainFault {
     #[error("lacks the extended key usage {0}")]
     Usage(&'static str),
     /// Its chain does not lead to a trusted authority.
-    #[error("was not issued by the authority")]
+    #[error("was not issued by the CA")]
     Issuer,
     /// Any other refusal of the TLS library.
     #[error("is refused by TLS: {0}")]

@@ -41,7 +41,7 @@ impl Signer {
         let mut params = CertificateParams::default();
         params.distinguished_name = name_of(own.subject()).ok_or(
             "its subject repeats an attribute or has an unusual form, which Meridian cannot write; issue the \
-             certificates with the authority's own tools",
+             certificates with the CA's own tools",
         )?;
         let has_key_id = key_id.is_some();
         params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.unwrap_or_default());

@@ -44,11 +44,11 @@ Examples:
       --endpoint eu-west-1=https://kms-euw1.example.net:8710
   meridian agent --kms-only -- sops decrypt app.yaml  for one program, until it ends
   meridian agent status                               can every call fail over?
-  kill -HUP PID                                       read access keys and authorities again
+  kill -HUP PID                                       read access keys and CAs again
 
 Give the agent the program's access key: in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in a
 profile of AWS_CONFIG_FILE or AWS_SHARED_CREDENTIALS_FILE. A web identity needs none. Behind the
-agent, a key is disabled only when it is disabled in every listed Region. docs/applications.md says
+agent, a key is disabled only when it is disabled in every listed Region. docs/agent.md says
 what fails over."
 )]
 pub(crate) struct AgentArgs {
@@ -68,7 +68,7 @@ pub(crate) struct AgentArgs {
     /// A profile with an access key of the program; may be repeated [default: AWS_PROFILE, or default].
     #[arg(long = "profile", value_name = "NAME")]
     profiles: Vec<String>,
-    /// Authorities of the Regions' certificates [default: AWS_CA_BUNDLE, the profile's ca_bundle, or the system's].
+    /// CAs of the Regions' certificates [default: AWS_CA_BUNDLE, the profile's ca_bundle, or the system's].
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// How long a Region may be silent before the next one is asked. Keep it above three round trips [default: 800ms].

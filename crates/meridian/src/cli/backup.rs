@@ -9,7 +9,7 @@ use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use kms_backup::{Kind, read_header};
-use kms_client::text::time;
+use kms_client::text::{counted, time};
 use kms_client::{Client, ClientError};
 use kms_crypto::BackupRecipient;
 use kms_files::files::NewFile;
@@ -183,9 +183,9 @@ fn print(
         }));
     }
     output::line(format_args!(
-        "{} has the {} keys of {region} as of {} ({} KiB).",
+        "{} has the {} of {region} as of {} ({} KiB).",
         path.display(),
-        made.keys,
+        counted(made.keys, "key"),
         time(made.taken_at_ms),
         made.bytes.div_ceil(1024)
     ));

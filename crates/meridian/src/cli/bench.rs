@@ -82,7 +82,7 @@ pub(crate) struct BenchArgs {
     /// Client certificate for gRPC: NAME.pem, with NAME-key.pem beside it.
     #[arg(long, value_name = "FILE")]
     principal: Option<PathBuf>,
-    /// Authority of the API's certificate [default: the cluster's].
+    /// CA of the API's certificate [default: the cluster's].
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// A name in the API's certificate.
@@ -99,7 +99,7 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     }
     if cfg!(debug_assertions) {
         output::note(
-            "Warning: this is a debug build, so its figures mean nothing. Measure with `cargo build --release`.",
+            "Warning: this is a debug build, so its results mean nothing. Measure with `cargo build --release`.",
         );
     }
 

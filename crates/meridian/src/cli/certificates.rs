@@ -17,7 +17,7 @@ use kms_tls::pki::{self, Authority, Issued, PkiError, principal_uri};
 use kms_types::OperatorName;
 use std::path::{Path, PathBuf};
 
-/// Issue certificates with the key of a cluster's authority, and revoke them.
+/// Issue certificates with the key of a cluster's CA, and revoke them.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -27,7 +27,7 @@ Examples:
   meridian certificates revoke old.pem --cluster prod/cluster.toml
   meridian certificates replace-authority prod --begin
 
-DIR is what `meridian init` wrote, with the authority's key in DIR/ca. The authority may be a
+DIR is what `meridian init` wrote, with the CA's key in DIR/ca. The CA may be a
 company's. If a new certificate would not verify, no file is changed. Copy the new node.pem and
 node-key.pem to the Region's machine and send the node a SIGHUP (`systemctl reload meridian-node`):
 it uses them for new connections. Certificates last five years. The metric
@@ -166,6 +166,10 @@ fn principal(directory: &Path, name: &str) -> anyhow::Result<()> {
     }
     let (cluster, authority) = open(directory)?;
     let file = format!("principal-{name}");
+    if directory.join(format!("{file}-key.pem")).exists() {
+        let advice = format!("to renew it, move {file}.pem and {file}-key.pem out of {}", directory.display());
+        return Err(Failure::failed(format!("the principal {name} has a certificate already; {advice}")).into());
+    }
     authority.issue_principal(name)?.write(directory, &file)?;
     output::line(format_args!("{0}/{file}.pem and {0}/{file}-key.pem are new.", directory.display()));
     output::line(format_args!("They represent {}.", principal_uri(&cluster.cluster_id, name)));

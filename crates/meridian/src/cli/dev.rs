@@ -44,8 +44,8 @@ Examples:
   meridian dev --latency 50 --day-length 1s         distant Regions; a year takes six minutes
   eval \"$(meridian dev env)\"                        then use the AWS CLI and any AWS SDK
 
-Ports: BASE is the front door, which serves all Regions. Region i (1, 2, ...) has its KMS API on
-BASE+10+i, gRPC on BASE+20+i, metrics and health on BASE+30+i. Its node also uses BASE+i."
+Ports: BASE is the shared endpoint, which serves all Regions. Region i (1, 2, ...) has its KMS API
+on BASE+10+i, gRPC on BASE+20+i, metrics and health on BASE+30+i. Its node also uses BASE+i."
 )]
 pub(crate) struct DevArgs {
     #[command(subcommand)]
@@ -69,7 +69,7 @@ pub(crate) struct DevArgs {
     /// Serve the KMS API with TLS, as policies with aws:SecureTransport need.
     #[arg(long)]
     tls: bool,
-    /// Put `meridian agent` behind the front door, so that calls fail over between Regions.
+    /// Put `meridian agent` behind the shared endpoint, so that calls fail over between Regions.
     #[arg(long)]
     agent: bool,
     /// Has no effect: a dead Region always closes the connection. `chaos fail --error unavailable` gives status 503.
@@ -79,8 +79,8 @@ pub(crate) struct DevArgs {
     #[arg(long, value_delimiter = ',', value_name = "A,B,C", value_parser = region)]
     regions: Vec<RegionName>,
     /// One-way latency between Regions, such as 50ms: an answer from another Region takes twice as long. A bare number
-    /// means milliseconds.
-    #[arg(long, value_name = "DURATION", default_value = "0ms", value_parser = time::whole(time::MILLISECONDS, 0..=10_000_u64))]
+    /// means milliseconds. At most 500ms; `meridian chaos latency` can add more to a running cluster.
+    #[arg(long, value_name = "DURATION", default_value = "0ms", value_parser = time::whole(time::MILLISECONDS, 0..=500_u64))]
     latency: u64,
     /// How long a day of waiting and rotation periods lasts: 1s, 250ms, 24h [default: 24h].
     #[arg(long, value_name = "DURATION", value_parser = |text: &str| setting(DayLength::MIN, text))]
@@ -273,11 +273,11 @@ async fn unblock(port: u16) -> anyhow::Result<Option<&'static str>> {
         return Ok(Some("The cluster's directory is a copy; all Regions continue with its data."));
     }
     let client = Client::new(super::cluster::in_development(port)?)?;
-    let unfounded = restore::unfounded(&client).await?;
-    if unfounded.len() < client.regions().count() {
+    let unbootstrapped = restore::unbootstrapped(&client).await?;
+    if unbootstrapped.len() < client.regions().count() {
         return Ok(None);
     }
-    restore::found_again(&client, &unfounded).await?;
+    restore::found_again(&client, &unbootstrapped).await?;
     Ok(Some(
         "All stores were empty, so this is a new cluster. `meridian restore --help` shows how to restore its keys.",
     ))

@@ -33,7 +33,7 @@ const HOLD_MAX: Duration = Duration::from_secs(3_600);
 const PATIENCE_WITH_PERSON: Duration = Duration::from_secs(600);
 const PATIENCE_WITH_COMMAND: Duration = Duration::from_secs(120);
 
-/// Practise a disaster under load, and check that the cluster keeps its promises.
+/// Practise a disaster under load, and check that the cluster recovers.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -46,11 +46,11 @@ Examples:
   meridian drill restore --region eu-west-1
   meridian drill verify lost-region --cluster prod
 
-A drill needs only the permission `failover`. On a development cluster it cuts the Region off
-itself. On any other it runs your commands, or asks you and waits until the cluster sees the outage.
-Ctrl-C ends a drill and brings back what it has cut off.
+A drill needs the permission `failover`, or `admin` with --backup. On a development cluster it cuts
+the Region off itself. On any other it runs your commands, or asks you and waits until the cluster
+sees the outage. Ctrl-C ends a drill and brings back what it has cut off.
 
-Exit codes: 0 no promise was broken and no probe failed   1 otherwise, or it could not be completed")]
+Exit codes: 0 no check and no probe failed   1 otherwise, or it could not be completed")]
 pub(crate) struct DrillArgs {
     #[command(subcommand)]
     command: DrillCommand,
@@ -307,6 +307,6 @@ async fn perform(drill: &Drill, yes: bool, format: Format) -> anyhow::Result<()>
     drill.save(&report).await?;
     let broken = report.promises.iter().filter(|promise| promise.is_broken());
     let broken: Vec<String> =
-        broken.map(|promise| format!("broken promise: {}. {}", promise.promise, promise.finding)).collect();
+        broken.map(|promise| format!("failed check: {}. {}", promise.promise, promise.finding)).collect();
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("\nmeridian: ")).into()) }
 }

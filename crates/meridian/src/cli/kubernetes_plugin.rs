@@ -34,7 +34,7 @@ Examples:
       --region eu-west-1 --region us-east-1
   kill -HUP PID                                                       read the certificate again
 
-The principal needs kms:Encrypt and kms:Decrypt in each Region. docs/kubernetes.md has the whole
+The principal needs kms:Encrypt and kms:Decrypt in each Region. docs/integrations.md has the whole
 set-up.")]
 pub(crate) struct PluginArgs {
     /// Unix socket for the API server, as a path or as unix:///PATH. Only its owner can connect.

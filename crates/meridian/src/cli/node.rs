@@ -8,6 +8,7 @@ use crate::exit::{Exit, Failure, Reported, exit_of};
 use crate::output;
 use clap::Args;
 use clap::builder::BoolishValueParser;
+use kms_client::text::counted;
 use kms_node::config::{LogConfig, LogFormat, ServiceUnit, Variables, Written};
 use kms_node::logging::Log;
 use kms_node::node::reload::Reload;
@@ -111,7 +112,7 @@ fn work_on_disk(args: &NodeArgs) -> anyhow::Result<()> {
     if let Some(file) = &args.back_up_to {
         hardening::harden_process();
         let keys = super::server_runtime()?.block_on(node::export(&config, args.recipient.as_deref(), file))?;
-        output::line(format_args!("{} has the {keys} keys of {directory}.", file.display()));
+        output::line(format_args!("{} has the {} of {directory}.", file.display(), counted(keys, "key")));
     } else {
         confirm(&format!("Destroy the keys in {directory}?"), args.yes)?;
         node::removal::destroy_now(&config)?;

@@ -90,7 +90,7 @@ pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
             let connect = |cluster| args.cluster.discover(args.cluster.connect_to(cluster)?);
             let create = |client| anyhow::Ok(runtime.block_on(operators::create(&client, &name, rights))?);
             let acting = connect(present);
-            // Without a certificate that works, a new administrator lists itself: the authority's key is enough.
+            // Without a certificate that works, a new administrator lists itself: the CA's key is enough.
             let lists_itself = rights == Rights::Admin
                 && !acting.as_ref().is_ok_and(|client| runtime.block_on(operators::is_administrator(client)));
             if let Err(error) = if lists_itself { connect(written) } else { acting }.and_then(create) {

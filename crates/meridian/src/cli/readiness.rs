@@ -5,7 +5,7 @@ use super::cluster::ClusterArgs;
 use super::time::{self, Point};
 use crate::output::{self, Format};
 use clap::Args;
-use kms_client::readiness::{self, Expected, Forecast, Question, UseForecast, Verdict};
+use kms_client::readiness::{self, Expected, Forecast, KeyUseForecast, Question, Verdict};
 use kms_client::text::{counted, grouped};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,8 +21,8 @@ Examples:
   meridian readiness --principal role/billing --since 7d --to eu-west-1
   meridian readiness --expected stops.toml --output json      each Region in turn, every night
 
-It changes nothing, and needs the permission `read`. Exits with 0 only if there are uses, and all
-continue or are meant to stop. docs/readiness.md has the limits.")]
+It changes nothing, and needs the permission `read`. Exits with 0 only if keys were used, and every
+caller continues or is meant to stop. docs/replicas.md has the limits.")]
 pub(crate) struct ReadinessArgs {
     /// The Region that is lost [default: each Region in turn].
     #[arg(long, value_name = "REGION")]
@@ -33,14 +33,14 @@ pub(crate) struct ReadinessArgs {
     /// Read the calls since this time: a duration ago such as 7d, a day in UTC such as 2026-11-28, or a timestamp.
     #[arg(long, value_name = "TIME", default_value = "24h", value_parser = past)]
     since: Point,
-    /// Only the uses of this key: its ID, ARN or alias.
+    /// Only the calls with this key: its ID, ARN or alias.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// Only the uses of this user or role: a name such as orders or role/Shop, or an ARN.
+    /// Only the calls of this user or role: a name such as orders or role/Shop, or an ARN.
     #[arg(long, value_name = "PRINCIPAL", value_parser = super::names::caller)]
     principal: Option<String>,
-    /// A TOML file of uses that are meant to stop. Each `[[use]]` has a principal or a key, and may have an operation
-    /// and a home.
+    /// A TOML file of callers that are meant to stop. Each `[[use]]` has a principal or a key, and may have an operation
+    /// and `home`, the local Region.
     #[arg(long, value_name = "FILE")]
     expected: Option<PathBuf>,
     /// The directory of `meridian audit mirror`, for the calls of a Region that does not answer [default:
@@ -97,7 +97,7 @@ fn print(forecast: &Forecast) {
     forecast.gaps.iter().for_each(output::line);
 
     for period in &forecast.read {
-        let uses = || forecast.uses.iter().filter(|usage| usage.home == period.region);
+        let uses = || forecast.uses.iter().filter(|usage| usage.local == period.region);
         let heading = if forecast.read.len() > 1 { format!("\nWithout {}:", period.region) } else { String::new() };
         print_table(&heading, uses().filter(|usage| usage.needs_attention()).map(|usage| (cells(usage), notes(usage))));
     }
@@ -136,11 +136,11 @@ fn print_table(heading: &str, rows: impl Iterator<Item = (Vec<String>, Vec<Strin
     }
 }
 
-fn cells(usage: &UseForecast) -> Vec<String> {
+fn cells(usage: &KeyUseForecast) -> Vec<String> {
     vec![usage.caller.clone(), usage.key_label(), usage.operation.to_owned(), grouped(usage.calls)]
 }
 
-fn notes(usage: &UseForecast) -> Vec<String> {
+fn notes(usage: &KeyUseForecast) -> Vec<String> {
     let label = match usage.verdict {
         Verdict::Stops if usage.stopped_calls < usage.calls => {
             format!("For {}: ", counted(grouped(usage.stopped_calls), "call"))

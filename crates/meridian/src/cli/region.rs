@@ -119,7 +119,7 @@ enum RegionCommand {
     #[command(after_help = "Examples:
   meridian region accept-restored --cluster prod")]
     AcceptRestored {
-        /// Regions [default: all that are in doubt].
+        /// Regions [default: all whose store may be rolled back].
         regions: Vec<String>,
         /// Do not ask for confirmation.
         #[arg(long)]

@@ -9,7 +9,7 @@ use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
 use futures::{StreamExt as _, TryStreamExt as _};
-use kms_client::text::time;
+use kms_client::text::{counted, time};
 use kms_client::{Client, Majority, paging};
 use kms_core::control::ACCEPTED_MAX;
 use kms_proto::cluster::v1 as pb;
@@ -223,7 +223,10 @@ async fn put(
     match format {
         Format::Json => output::json(&json!({ "version": version, "accepted": as_json(&found) })),
         Format::Table => {
-            output::line(format_args!("The residency rules are at version {version}; {} keys accepted.", found.len()));
+            output::line(format_args!(
+                "The residency rules are at version {version}; {} accepted.",
+                counted(found.len(), "key")
+            ));
             Ok(())
         }
     }

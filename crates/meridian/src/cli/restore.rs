@@ -44,8 +44,7 @@ keys from the other Regions. The restore then merges the backup into it. For eac
 and grant the later change wins, and key material only grows. Keys that were destroyed after the
 backup are skipped. Files and folders can be restored in any order. The plan names what may have
 been revoked since the backup. Repeat the command after an interruption: it continues. It exits with
-code 0 only if everything in the backup is restored. After a restore from a folder, the Region must
-also be complete.")]
+code 0 only if everything in the backup is restored, and the Region is complete.")]
 pub(crate) struct RestoreArgs {
     /// The backup: a file, or a backup folder.
     file: PathBuf,
@@ -177,14 +176,9 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
              cluster, add --second-cluster. If there is none, give the rest up: meridian region stop-waiting {region}"
         ))
         .into()),
-        Some(lack) if plan.folder.is_some() => {
-            Err(Failure::failed(format!("the folder is restored, but {region} is still incomplete. {}", lack.text()))
-                .into())
-        }
-        // A file is expected to be older than the loss.
         Some(lack) => {
-            output::note(lack.text());
-            Ok(())
+            Err(Failure::failed(format!("the backup is restored, but {region} is still incomplete. {}", lack.text()))
+                .into())
         }
     }
 }
@@ -222,7 +216,7 @@ fn options(args: &RestoreArgs) -> Result<Options, Failure> {
 
 /// Asks the operator, and lets empty nodes found a cluster although they have the folders of a lost one.
 pub(super) async fn found_again(client: &Client, yes: bool) -> anyhow::Result<()> {
-    let regions = restore::unfounded(client).await?;
+    let regions = restore::unbootstrapped(client).await?;
     if !regions.is_empty() {
         confirm("All stores are empty. Found a new cluster? The former data volumes can never join it.", yes)?;
         restore::found_again(client, &regions).await?;

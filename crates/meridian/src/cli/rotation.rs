@@ -5,6 +5,7 @@ use super::confirm::confirm;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
+use kms_client::text::counted;
 use kms_client::{Client, rotation};
 use kms_types::RegionName;
 
@@ -74,7 +75,7 @@ async fn activate_all(client: &Client, without: &[RegionName], yes: bool, format
     if plans.is_empty() {
         output::note(format_args!("No rotation waits for {names}."));
     } else {
-        confirm(&format!("Activate the new material of {} keys without {names}?", plans.len()), yes)?;
+        confirm(&format!("Activate the new material of {} without {names}?", counted(plans.len(), "key")), yes)?;
     }
     for plan in plans {
         let activated = if plan.without_regions.contains(&plan.primary_region) {

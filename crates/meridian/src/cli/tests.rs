@@ -151,7 +151,7 @@ fn bad_lines_are_refused() {
     for bad in [
         "meridian",
         "meridian dev --regions us",
-        "meridian dev --latency 10001",
+        "meridian dev --latency 501",
         "meridian dev --day-length 1ms",
         "meridian dev --quota keys=5",
         "meridian dev --quota keys_per_account=0",
@@ -278,7 +278,7 @@ fn init_writes_what_each_node_needs_and_nothing_more() {
         assert_eq!(roles, [RegionRole::Full, RegionRole::Full, RegionRole::Witness]);
         assert_eq!(config.peers.last().map(|peer| peer.address.as_str()), Some("[::1]:8720"));
         assert_eq!(kms_node::node::check(&config).unwrap().warnings, [""; 0]);
-        assert!(!out.join(region).join("ca-key.pem").exists(), "the authority's key stays where it was made");
+        assert!(!out.join(region).join("ca-key.pem").exists(), "the CA's key stays where it was made");
     }
     let keys: Vec<_> = ["us-east-1", "eu-west-1"].map(|r| std::fs::read(out.join(r).join("root.key")).unwrap()).into();
     assert_ne!(keys[0], keys[1]);

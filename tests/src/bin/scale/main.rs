@@ -1,4 +1,4 @@
-//! Measures clusters with large states, overloaded ones and idle ones. `docs/performance.md` has the figures.
+//! Measures clusters with large states, overloaded ones and idle ones. `docs/sizing.md#measurements` has the results.
 #![expect(clippy::print_stdout, reason = "a tool for developers, whose figures go to standard output")]
 
 mod age;

@@ -66,11 +66,11 @@ impl Contents {
                     let first = SECTOR - offset % SECTOR;
                     let (head, rest) = bytes.split_at(first.min(bytes.len()));
                     let mut at = *offset;
-                    for piece in std::iter::once(head).chain(rest.chunks(SECTOR)) {
+                    for segment in std::iter::once(head).chain(rest.chunks(SECTOR)) {
                         if draw.keeps() {
-                            write(&mut content, at, piece);
+                            write(&mut content, at, segment);
                         }
-                        at += piece.len();
+                        at += segment.len();
                     }
                 }
             }

@@ -35,8 +35,8 @@ fn is_withdrawal(body: &IdentityBody) -> bool {
 
 impl ControlState {
     pub(super) fn change_identity(&self, region: &RegionName, mark: Mark, body: &IdentityBody) -> Step {
-        // The founder may be a witness, and may not have registered yet. A late member returns its withdrawals also to a
-        // control log that has lost its registration; `check_witness` has refused a witness.
+        // The bootstrapping node may be a witness, and may not have registered yet. A late member returns its
+        // withdrawals also to a control log that has lost its registration; `check_witness` has refused a witness.
         let is_member = self.follows(Rule::LateRevocations) && !self.members.is_empty() && self.takes_keys(region);
         if !(is_member && is_withdrawal(body) || matches!(body, IdentityBody::Begin(_))) {
             self.check_holds_keys(region)?;

@@ -26,7 +26,7 @@ impl ControlState {
             | ControlBody::SignCheckpoint(_)
             | ControlBody::CountersignCheckpoint(_)
             | ControlBody::DeclareAuditBreak(_)
-            // It may found the cluster, and it may lead, also after the loss of a majority.
+            // It may bootstrap the cluster, and it may lead, also after the loss of a majority.
             | ControlBody::Identity(IdentityBody::Begin(_))
             | ControlBody::Membership(
                 MembershipBody::Record(_)

@@ -5,8 +5,8 @@
 
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::merge::Replica;
+use crate::recovery::quarantine::{follows_deletion, is_quarantined};
 use crate::recovery::restore::{Consent, KeyReport, Obstacle, Offer, Present, Restorer};
-use crate::recovery::set_aside::{follows_deletion, is_set_aside};
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
 use kms_types::{KeyId, Timestamp};
 use std::collections::BTreeMap;
@@ -107,7 +107,7 @@ impl Restorer {
             Some(Answer::NewReplica(_)) => match new.filter(|key| effect(key) != KeyReport::new(key_id)) {
                 None => Ok(None),
                 // It joins with a new creation time, which must follow its beginning.
-                Some(key) if is_set_aside(&self.region, present.control, stored) => Ok(Some(key)),
+                Some(key) if is_quarantined(&self.region, present.control, stored) => Ok(Some(key)),
                 // A backup of the stored resource without stamps counts as set when it was written, which can be just now.
                 // The first part counts as the whole list, so that an interruption leaves no grant of the deleted replica.
                 Some(key) => Ok(Some(KeyBackup { more: key.more && key.part > 0, ..replacement(present.now) })),

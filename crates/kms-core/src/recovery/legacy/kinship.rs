@@ -6,8 +6,8 @@
 use super::Answer;
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::merge::{Cells, Replica};
+use crate::recovery::quarantine::is_held;
 use crate::recovery::restore::{Consent, Obstacle, Present, Restorer};
-use crate::recovery::set_aside::is_held;
 use crate::regional::{GrantRange, KeyRecord, KeyStamps, Property, RegionalChange, RegionalState, Stamp};
 
 /// How the replica in a source relates to the one in the store.

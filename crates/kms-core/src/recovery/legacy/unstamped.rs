@@ -7,7 +7,8 @@
 use crate::control::{ControlState, FormatLevel, Holder, HolderStatus, HoldingEnd, Positions};
 use crate::recovery::merge::{Cells, KeyCells};
 use crate::regional::{
-    Expiry, KeyDate, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, RegionalChange, RegionalState, Stamp,
+    Expiry, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, RegionalChange, RegionalState,
+    ScheduledDestruction, Stamp,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +86,12 @@ pub(crate) fn missing_imports<'a>(
 }
 
 /// Returns whether a held expiry stands for a [missing import](OlderCopy::expired_imports), and is not the owner's date.
-pub(crate) fn is_presumed(region: &RegionName, control: &ControlState, record: &KeyRecord, date: &KeyDate) -> bool {
+pub(crate) fn is_presumed(
+    region: &RegionName,
+    control: &ControlState,
+    record: &KeyRecord,
+    date: &ScheduledDestruction,
+) -> bool {
     let version = date.material_id.and_then(|id| record.material(&id));
     if version.and_then(LocalMaterial::expiry) == Some(Expiry::Presumed) {
         return true;

@@ -26,11 +26,11 @@ impl OwnKeys<'_> {
             return false;
         }
         let Some(set) = self.control.key_set(key_id) else {
-            return record.is_some_and(|record| is_after_founding(self.control, record.created_at));
+            return record.is_some_and(|record| is_after_bootstrap(self.control, record.created_at));
         };
 
         let mut copies = set.holders.values().filter_map(|holder| holder.kept.as_ref()?.stamps.as_ref());
-        is_after_founding(self.control, set.created_at) && !copies.any(KeyStamps::is_adopted)
+        is_after_bootstrap(self.control, set.created_at) && !copies.any(KeyStamps::is_adopted)
     }
 
     /// Returns whether a tombstone would take something from one of these keys.
@@ -57,9 +57,9 @@ impl OwnKeys<'_> {
 /// Returns whether the age of another cluster's key would make it count as this cluster's own. That happens in a spare cluster
 /// that was installed before the loss.
 pub(super) fn needs_adoption(key: &KeyBackup, control: &ControlState) -> bool {
-    is_after_founding(control, key.set.as_ref().map_or(key.record.created_at, |set| set.created_at))
+    is_after_bootstrap(control, key.set.as_ref().map_or(key.record.created_at, |set| set.created_at))
 }
 
-fn is_after_founding(control: &ControlState, at: Timestamp) -> bool {
-    at >= control.founded_at()
+fn is_after_bootstrap(control: &ControlState, at: Timestamp) -> bool {
+    at >= control.bootstrapped_at()
 }

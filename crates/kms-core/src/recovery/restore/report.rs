@@ -193,7 +193,7 @@ impl KeyReport {
                 self.deleted_materials.push(*material_id);
                 self.replaces = true;
             }
-            RegionalChange::PutHeldDate(date) => self.was_pending_deletion |= date.material_id.is_none(),
+            RegionalChange::PutSuspension(date) => self.was_pending_deletion |= date.material_id.is_none(),
             _ => {}
         }
         self.replaces |= self.aliases_removed > 0 || self.grants_revoked > 0;

@@ -29,7 +29,7 @@ impl Restorer {
         for row in &rows {
             let key_id = match row {
                 RegionalChange::PutKey(record) => Some(record.key_id),
-                RegionalChange::PutHeldDate(date) => Some(date.key_id),
+                RegionalChange::PutSuspension(date) => Some(date.key_id),
                 RegionalChange::DeleteGrant(key_id, _) | RegionalChange::DeleteMaterial(key_id, _) => Some(*key_id),
                 RegionalChange::DeleteAlias(account, name) => regional.alias(account, name).map(|alias| alias.target),
                 _ => None,

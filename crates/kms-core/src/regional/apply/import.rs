@@ -5,8 +5,8 @@
 
 use super::{Step, put};
 use crate::regional::{
-    ExpectMaterial, Expiry, ImportMaterial, ImportedMaterial, KeyDate, KeyRecord, Lifecycle, LocalMaterial,
-    RegionalChange, RegionalRefusal, RegionalState,
+    ExpectMaterial, Expiry, ImportMaterial, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial, RegionalChange,
+    RegionalRefusal, RegionalState, ScheduledDestruction,
 };
 use kms_types::{ImportType, KeyId, KeyMaterialId, KeySpec, KeyState, KmsOperation, Origin, RotationType, Timestamp};
 
@@ -71,7 +71,7 @@ impl RegionalState {
         let record = self.record(key_id)?;
         let version = record.material(material_id).filter(|m| m.is_present());
         let version = version.ok_or(RegionalRefusal::MaterialNotFound)?;
-        let date = KeyDate { key_id: *key_id, material_id: Some(*material_id), at: version.expires_at() };
+        let date = ScheduledDestruction { key_id: *key_id, material_id: Some(*material_id), at: version.expires_at() };
         if date.at.is_none_or(|expires_at| expires_at > at) || self.is_held(&date) {
             return Err(RegionalRefusal::NotExpired);
         }

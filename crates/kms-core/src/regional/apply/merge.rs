@@ -173,7 +173,7 @@ impl RegionalState {
         rows.extend(before.difference(&after).map(|id| RegionalChange::DeleteMaterial(key_id, *id)));
         // Another source may have a later request that lifts the date.
         let brought = record.dates().filter(|date| !self.has_date(date));
-        rows.extend(brought.map(RegionalChange::PutHeldDate));
+        rows.extend(brought.map(RegionalChange::PutSuspension));
         rows.extend(self.put_stamps(&record, stamps));
         rows.extend(
             (stored.is_none() && self.is_unreported(&key_id)).then_some(RegionalChange::DeleteUnreported(key_id)),

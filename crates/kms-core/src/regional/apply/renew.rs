@@ -1,4 +1,4 @@
-//! A new resource of a multi-Region key in place of one that is [set aside](crate::recovery::set_aside), or of one that a caller has
+//! A new resource of a multi-Region key in place of one that is [set aside](crate::recovery::quarantine), or of one that a caller has
 //! changed after the new replica began.
 
 use super::{Step, put};

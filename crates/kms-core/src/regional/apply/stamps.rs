@@ -116,7 +116,7 @@ impl RegionalState {
                 let others = names.iter().filter(|name| !has(name)).take(TOMBSTONES_PER_COMMAND);
                 return names.iter().filter(has).chain(others).map(|name| tag(key_id, name)).collect();
             }
-            Body::ResolveDates(dates, Resolution::Discard) => {
+            Body::ResolveSuspensions(dates, Resolution::Discard) => {
                 let held = dates.iter().filter(|date| self.is_held(date) && self.has_date(date));
                 let property = |id: Option<_>| id.map_or(Property::State, Property::Import);
                 return held.map(|date| (date.key_id, property(date.material_id), Request)).collect();
@@ -136,7 +136,7 @@ impl RegionalState {
         let mut stamps = self.stamps(old).into_owned();
         let sets_state = set.iter().any(|(property, _)| *property == Property::State);
         let is_disabled = match body {
-            RegionalBody::CancelDeletion(_) | RegionalBody::ResolveDates(..) if sets_state => true,
+            RegionalBody::CancelDeletion(_) | RegionalBody::ResolveSuspensions(..) if sets_state => true,
             _ => !sets_state && (stamps.waits_disabled || old.lifecycle == Lifecycle::Disabled),
         };
         stamps.waits_disabled = is_disabled && new.lifecycle == Lifecycle::Enabled;

@@ -176,7 +176,7 @@ impl Site {
     }
 
     fn resolve(&mut self, resolution: Resolution) {
-        self.does(RegionalBody::ResolveDates(self.state.held_dates(None).copied().collect(), resolution));
+        self.does(RegionalBody::ResolveSuspensions(self.state.held_dates(None).copied().collect(), resolution));
         assert_eq!(self.state.held_dates(None).count(), 0);
     }
 

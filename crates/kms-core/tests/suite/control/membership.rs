@@ -40,7 +40,7 @@ fn standing(log: &Log, node_id: u64) -> Option<MemberStanding> {
 }
 
 #[test]
-fn the_founding_members_are_recorded_once() {
+fn the_bootstrap_members_are_recorded_once() {
     let mut log = log();
     log.does(&b(), change(MembershipBody::Record(vec![node(7, b())])));
     assert_eq!(log.state.members().map(|entry| entry.node.node_id).collect::<Vec<_>>(), [1, 2]);

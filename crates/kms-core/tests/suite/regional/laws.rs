@@ -172,7 +172,7 @@ fn commands(request: Request, key_id: KeyId, n: u8, region: &Region) -> Vec<Regi
             Body::ExpireMaterial { key_id: key(1), material_id: material(version.unwrap_or(1)).material_id }
         }
         Request::Release => {
-            Body::ResolveDates(region.state.dates(), if n == 0 { Resolution::Discard } else { Resolution::Apply })
+            Body::ResolveSuspensions(region.state.dates(), if n == 0 { Resolution::Discard } else { Resolution::Apply })
         }
         Request::Destroy => return vec![delete_at(key_id, Some(0)), Body::DestroyKey(key_id)],
     }]

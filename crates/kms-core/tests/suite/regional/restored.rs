@@ -313,7 +313,7 @@ fn a_scheduled_deletion_returns_with_its_date_held() {
         assert_eq!(region.key(1).lifecycle, before.key(1).lifecycle);
         region.apply(RegionalBody::DestroyKey(key(1))).0.unwrap_err();
 
-        region.does(RegionalBody::ResolveDates(region.state.dates(), Resolution::Discard));
+        region.does(RegionalBody::ResolveSuspensions(region.state.dates(), Resolution::Discard));
         restore(&mut region, &back_up(&before, level));
         assert_eq!(region.key(1).lifecycle, Lifecycle::Disabled, "the operator has decided");
     }

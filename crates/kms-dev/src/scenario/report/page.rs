@@ -1,6 +1,6 @@
 //! The page of one scenario. Its first screen says who lost what, why, and what repairs it.
 
-use super::{Report, UseFigures};
+use super::{KeyUseStatistics, Report};
 use kms_client::text::{counted, grouped, time};
 use kms_drill::page::{Alert, Page, Section};
 use kms_drill::timeline::Chart;
@@ -15,7 +15,7 @@ impl Report {
     /// Returns a row for each use. The last column has the cause of its losses.
     #[must_use]
     pub fn table_of_uses(&self) -> Section {
-        let row = |usage: &UseFigures| {
+        let row = |usage: &KeyUseStatistics| {
             vec![
                 usage.caller.clone(),
                 usage.key.clone(),
@@ -28,7 +28,7 @@ impl Report {
         };
         Section {
             tones: Vec::new(),
-            heading: "Uses".to_owned(),
+            heading: "Callers and keys".to_owned(),
             text: if self.uses.is_empty() { "The program made no call.".to_owned() } else { String::new() },
             columns: vec!["Caller", "Key", "Operation", "Requests", "Lost", "Longest gap", "Cause"],
             rows: self.uses.iter().map(row).collect(),
@@ -84,7 +84,7 @@ impl Report {
         let used = if self.regions_used.is_empty() { "none".to_owned() } else { self.regions_used.join(", ") };
         vec![
             (self.lost_requests.to_string(), format!("lost of {}", counted(self.requests, "request"))),
-            (length(self.longest_gap_ms), "longest time that a use was unserved".to_owned()),
+            (length(self.longest_gap_ms), "longest time that a caller was unserved".to_owned()),
             (grouped(self.retries), "retries by the SDK".to_owned()),
             (counted(self.regions_used.len(), "Region"), format!("used: {used}")),
         ]

@@ -8,7 +8,7 @@ use crate::scenario::observed::{Exit, Observed, Probed};
 use crate::scenario::verdict::{self, Judgement, judge};
 use crate::scenario::{Mode, Probe, Report, Scenario, Subject, Summary};
 use kms_drill::page::Tone;
-use kms_failover::Use;
+use kms_failover::KeyUse;
 use kms_types::RegionName;
 use proptest::prelude::*;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ fn name(region: &str) -> RegionName {
     RegionName::parse(region).unwrap()
 }
 
-fn usage(caller: &str, key: &str, operation: &'static str) -> Arc<Use> {
-    Arc::new(Use { caller: caller.to_owned(), keys: vec![key.to_owned()], operation })
+fn usage(caller: &str, key: &str, operation: &'static str) -> Arc<KeyUse> {
+    Arc::new(KeyUse { caller: caller.to_owned(), keys: vec![key.to_owned()], operation })
 }
 
 fn ok(region: &str, at: u64, digest: u64) -> Call {
@@ -207,9 +207,9 @@ fn a_program_that_fails_over_passes_unless_more_is_expected() {
     assert_eq!(
         objections(&strict, &failover(), |_| {}),
         [
-            "broken: It had 1.",
-            "broken: It called us-east-1, eu-west-1.",
-            "broken: It was not back in us-east-1 at the end."
+            "failed: It had 1.",
+            "failed: It called us-east-1, eu-west-1.",
+            "failed: It was not back in us-east-1 at the end."
         ]
     );
 }
@@ -219,7 +219,7 @@ fn only_the_same_request_in_time_makes_up_for_a_failed_call() {
     let [first, second] = failover();
     let by_key_id = Call { usage: usage("user/orders", "mrk-1", "Decrypt"), ..second.clone() };
     for repetition in [by_key_id, ok(US, 7_900, 1)] {
-        assert_eq!(verdict(&[first.clone(), repetition]), "kept");
+        assert_eq!(verdict(&[first.clone(), repetition]), "passed");
     }
 
     for other in [
@@ -232,7 +232,7 @@ fn only_the_same_request_in_time_makes_up_for_a_failed_call() {
         Call { usage: usage("user/orders", "alias/cards", "Decrypt"), ..second.clone() },
         Call { usage: usage("user/orders", "alias/app", "Encrypt"), ..second },
     ] {
-        assert_eq!(verdict(&[first.clone(), other.clone()]), "broken", "{other:?}");
+        assert_eq!(verdict(&[first.clone(), other.clone()]), "failed", "{other:?}");
     }
 }
 
@@ -241,26 +241,26 @@ fn a_scenario_can_allow_lost_requests() {
     let calls = [failed(US, 3_000, 1), failed(US, 4_000, 2)];
     let allowing = |number| objections(&format!("{KILL}[expect]\nlost_requests = {number}"), &calls, |_| {});
     assert_eq!(allowing(2), PASSED);
-    assert_eq!(allowing(1), ["broken: It lost 2 of 2 requests to KMS."]);
+    assert_eq!(allowing(1), ["failed: It lost 2 of 2 requests to KMS."]);
 }
 
 #[test]
 fn no_worker_hides_another_one_that_hangs_or_retries() {
     for outcome in [Outcome::Succeeded, Outcome::Abandoned, Outcome::Pending] {
         let hung = Call { ended: ms(20_000), outcome, ..ok(US, 3_000, 0) };
-        assert_eq!(verdict(&[hung, ok(EU, 3_100, 1)]), "broken");
+        assert_eq!(verdict(&[hung, ok(EU, 3_100, 1)]), "failed");
     }
 
     let attempt = |call, is_retry| Call { marks: SdkMarks { invocation: Some(7), is_retry }, ..call };
     let retries_until =
         |at| verdict(&[attempt(failed(US, 3_000, 0), false), ok(EU, 3_100, 1), attempt(ok(US, at, 0), true)]);
-    assert_eq!([retries_until(4_000), retries_until(12_000)], ["kept", "broken"]);
+    assert_eq!([retries_until(4_000), retries_until(12_000)], ["passed", "failed"]);
 }
 
 #[test]
 fn a_program_may_ask_the_next_region_before_it_hangs_up() {
     let abandoned = Call { ended: ms(9_000), outcome: Outcome::Abandoned, ..ok(US, 3_000, 1) };
-    assert_eq!(verdict(&[abandoned, ok(EU, 3_200, 1)]), "kept");
+    assert_eq!(verdict(&[abandoned, ok(EU, 3_200, 1)]), "passed");
 }
 
 #[test]
@@ -284,7 +284,7 @@ fn neither_a_health_check_nor_a_call_to_two_regions_is_lost() {
     let one_hangs = [ok(EU, 3_000, 1), Call { ended: ms(12_000), ..ok(US, 3_010, 1) }];
 
     for calls in [&checked[..], &to_both, &one_hangs] {
-        assert_eq!(verdict(calls), "kept");
+        assert_eq!(verdict(calls), "passed");
     }
 }
 
@@ -332,8 +332,9 @@ fn a_connection_is_lost_if_it_waits_too_long_or_no_call_follows() {
 
 #[test]
 fn a_fault_of_connections_is_not_tried_at_the_shared_endpoint() {
-    let at_front_door = |seen: &mut Observed| seen.calls.iter_mut().for_each(|call| call.leg = Leg::ToFrontDoor);
-    let judgement = judged(STALL, &[ok(US, 3_000, 1)], at_front_door);
+    let at_shared_endpoint =
+        |seen: &mut Observed| seen.calls.iter_mut().for_each(|call| call.leg = Leg::ToSharedEndpoint);
+    let judgement = judged(STALL, &[ok(US, 3_000, 1)], at_shared_endpoint);
     assert_eq!((judgement.tone, judgement.is_out_of_reach), (Tone::Untried, true));
     assert!(judgement.advice.concat().contains("--agent"));
 }
@@ -343,7 +344,7 @@ fn the_verdict_of_all_names_a_scenario_that_was_not_tried_and_hides_no_failure()
     let report = |text, calls: &[Call], code| {
         let scenario = parse(text).unwrap();
         let mut seen = observed(&job(), &scenario, calls);
-        seen.calls.iter_mut().for_each(|call| call.leg = Leg::ToFrontDoor);
+        seen.calls.iter_mut().for_each(|call| call.leg = Leg::ToSharedEndpoint);
         seen.exits[0].code = code;
         Report::of(&scenario, &[US.to_owned(), EU.to_owned()], &job(), &seen, Vec::new())
     };
@@ -364,28 +365,28 @@ fn the_verdict_of_all_names_a_scenario_that_was_not_tried_and_hides_no_failure()
 
 #[test]
 fn a_refusal_is_lost_unless_the_program_also_gets_it_without_the_fault() {
-    assert_eq!(verdict(&[refused(US, 3_000, 1, DENIED)]), "kept");
-    assert_eq!(verdict(&[refused(EU, 3_000, 1, DENIED), refused(EU, 15_000, 1, DENIED)]), "broken");
+    assert_eq!(verdict(&[refused(US, 3_000, 1, DENIED)]), "passed");
+    assert_eq!(verdict(&[refused(EU, 3_000, 1, DENIED), refused(EU, 15_000, 1, DENIED)]), "failed");
     let from_agent = Call { leg: Leg::ToAgent, answered_by: name(EU), ..refused(US, 3_000, 1, DENIED) };
-    assert_eq!(verdict(&[from_agent]), "broken");
+    assert_eq!(verdict(&[from_agent]), "failed");
 
     let other_tenant = |region, at| Call { context: 9, ..refused(region, at, at, DENIED) };
-    assert_eq!(verdict(&[other_tenant(US, 100), other_tenant(EU, 3_000)]), "kept");
-    assert_eq!(verdict(&[other_tenant(US, 100), refused(EU, 3_000, 1, DENIED)]), "broken");
+    assert_eq!(verdict(&[other_tenant(US, 100), other_tenant(EU, 3_000)]), "passed");
+    assert_eq!(verdict(&[other_tenant(US, 100), refused(EU, 3_000, 1, DENIED)]), "failed");
     assert_eq!(
         verdict(&[refused(US, 100, 1, DENIED), refused(EU, 3_000, 2, DENIED)]),
-        "broken",
+        "failed",
         "it has been served too"
     );
 
     let tampered = |region, at| refused(region, at, at, "InvalidCiphertextException");
-    assert_eq!(verdict(&[tampered(US, 100), tampered(EU, 3_000)]), "kept");
-    assert_eq!(verdict(&[tampered(EU, 3_000)]), "broken");
+    assert_eq!(verdict(&[tampered(US, 100), tampered(EU, 3_000)]), "passed");
+    assert_eq!(verdict(&[tampered(EU, 3_000)]), "failed");
     let to_agent = Call { leg: Leg::ToAgent, answered_by: name(EU), ..tampered(US, 3_000) };
-    assert_eq!(verdict(&[to_agent, Call { leg: Leg::FromAgent(1), ..tampered(EU, 3_000) }]), "kept");
+    assert_eq!(verdict(&[to_agent, Call { leg: Leg::FromAgent(1), ..tampered(EU, 3_000) }]), "passed");
 
     let answer_lost = Call { outcome: Outcome::Closed, ..ok(US, 3_000, 1) };
-    assert_eq!(verdict(&[answer_lost, refused(US, 3_100, 1, "AlreadyExistsException")]), "broken");
+    assert_eq!(verdict(&[answer_lost, refused(US, 3_100, 1, "AlreadyExistsException")]), "failed");
 }
 
 #[test]
@@ -407,14 +408,14 @@ fn only_death_by_the_scenarios_signal_is_no_failure() {
         objections(KILL, &failover(), |seen| seen.exits[0] = Exit { at: ms(20_000), code, is_stopped })
     };
     assert_eq!(ending(0, true), PASSED);
-    assert_eq!(ending(1, true), ["broken: It answered SIGTERM with exit code 1."]);
-    assert_eq!(ending(143, false), ["broken: It ended with exit code 143."]);
+    assert_eq!(ending(1, true), ["failed: It answered SIGTERM with exit code 1."]);
+    assert_eq!(ending(143, false), ["failed: It ended with exit code 143."]);
 
     let pending = Call { outcome: Outcome::Pending, ..ok(US, 19_995, 2) };
     let calls = [&failover()[..], &work(US, (6_000..20_000).step_by(3_000)), &[pending]].concat();
     assert_eq!(objections(KILL, &calls, |_| {}), PASSED);
     let gave_up = objections(KILL, &calls, |seen| seen.exits[0] = Exit { at: ms(20_000), code: 0, is_stopped: false });
-    assert_eq!(gave_up, ["broken: It lost 1 of 7 requests to KMS."]);
+    assert_eq!(gave_up, ["failed: It lost 1 of 7 requests to KMS."]);
 }
 
 #[test]
@@ -512,6 +513,6 @@ proptest! {
     ) {
         let has_loss = judged(KILL, &calls, |_| {}).uses.iter().any(|usage| usage.lost > 0);
         prop_assume!(has_loss);
-        prop_assert_ne!(verdict(&[calls, others].concat()), "kept");
+        prop_assert_ne!(verdict(&[calls, others].concat()), "passed");
     }
 }

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Bounds of `keep_bytes`. The lower one leaves room for a few of the shortest pieces.
+/// Bounds of `keep_bytes`. The lower one leaves room for a few of the shortest segments.
 pub const KEEP_BYTES: RangeInclusive<u64> = 8 * 1024 * 1024..=1 << 60;
 /// Bounds of `keep_days`.
 pub const KEEP_DAYS: RangeInclusive<u64> = 0..=36_500;
@@ -31,12 +31,12 @@ pub(super) struct RawAudit {
 pub struct AuditConfig {
     /// How often the Region signs the head of its log, if it has grown.
     pub checkpoint_interval: Duration,
-    /// Closed pieces are compressed.
+    /// Closed segments are compressed.
     pub(crate) compress_closed_days: bool,
-    /// Which pieces are old.
+    /// Which segments are old.
     pub(crate) retention: Retention,
     /// What happens to them.
-    pub(crate) old_pieces: OldPieces,
+    pub(crate) old_segments: OldSegments,
     /// A day without a mirror is a finding.
     pub(crate) is_mirror_required: bool,
     /// Requests that cannot be recorded are answered.
@@ -45,9 +45,9 @@ pub struct AuditConfig {
     pub danger_go_on_after_damage: bool,
 }
 
-/// What happens to the old pieces of the audit log.
+/// What happens to the old segments of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum OldPieces {
+pub(crate) enum OldSegments {
     Stay,
     /// They are moved to this folder, whose path is absolute.
     MoveTo(PathBuf),
@@ -62,7 +62,7 @@ impl Checker {
                 keep_bytes: raw.keep_bytes.map(|bytes| self.number("audit.keep_bytes", Some(bytes), 0, KEEP_BYTES)),
                 keep_days: raw.keep_days.map(|days| self.number("audit.keep_days", Some(days), 0, KEEP_DAYS)),
             },
-            old_pieces: self.old_pieces(raw),
+            old_segments: self.old_segments(raw),
             checkpoint_interval: self.checkpoint_interval(raw.checkpoint_interval.as_deref()),
             compress_closed_days: raw.compress_closed_days.unwrap_or(true),
             is_mirror_required: raw.mirror_required.unwrap_or(true),
@@ -71,7 +71,7 @@ impl Checker {
         }
     }
 
-    fn old_pieces(&mut self, raw: &RawAudit) -> OldPieces {
+    fn old_segments(&mut self, raw: &RawAudit) -> OldSegments {
         let expires = raw.expire.unwrap_or_default();
         if raw.archive_to.is_some() {
             if expires {
@@ -79,11 +79,12 @@ impl Checker {
             }
             // The signed notes name the folder, so it must not depend on the current directory.
             let folder = self.path("audit.archive_to", raw.archive_to.clone());
-            return folder
-                .map_or(OldPieces::Stay, |folder| OldPieces::MoveTo(std::path::absolute(&folder).unwrap_or(folder)));
+            return folder.map_or(OldSegments::Stay, |folder| {
+                OldSegments::MoveTo(std::path::absolute(&folder).unwrap_or(folder))
+            });
         }
         if expires {
-            return OldPieces::Expire;
+            return OldSegments::Expire;
         }
 
         for (key, limit) in [("audit.keep_bytes", raw.keep_bytes), ("audit.keep_days", raw.keep_days)] {
@@ -91,7 +92,7 @@ impl Checker {
                 self.problem(key, "needs audit.archive_to to move old records, or audit.expire = true to delete them");
             }
         }
-        OldPieces::Stay
+        OldSegments::Stay
     }
 
     fn checkpoint_interval(&mut self, value: Option<&str>) -> Duration {

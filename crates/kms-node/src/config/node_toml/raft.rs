@@ -26,7 +26,7 @@ pub struct RaftConfig {
     /// A snapshot is taken after this many log entries.
     pub(crate) snapshot_log_entries: u64,
     /// How long a bootstrap node with an empty store listens for an existing cluster.
-    pub(crate) founding_wait: Duration,
+    pub(crate) bootstrap_wait: Duration,
 }
 
 impl Checker {
@@ -50,7 +50,7 @@ impl Checker {
             election_timeout_max: max,
             snapshot_log_entries: self.number("raft.snapshot_log_entries", entries, 10_000, 100..=1_000_000),
             // Longer than an attempt to connect, which a member may have begun before this node started.
-            founding_wait: self.millis("raft.founding_wait_ms", raw.founding_wait_ms, 2_500, 0..=600_000),
+            bootstrap_wait: self.millis("raft.founding_wait_ms", raw.founding_wait_ms, 2_500, 0..=600_000),
         }
     }
 }

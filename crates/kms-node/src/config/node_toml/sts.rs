@@ -13,7 +13,7 @@ pub(super) struct RawSts {
     pub(super) oidc_issuers: Vec<RawOidcIssuer>,
 }
 
-/// `[[sts.oidc_issuers]]`; `docs/web-identity.md` describes its keys.
+/// `[[sts.oidc_issuers]]`; `docs/iam.md#token-issuers` describes its keys.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawOidcIssuer {

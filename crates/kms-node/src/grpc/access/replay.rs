@@ -41,7 +41,7 @@ pub(super) async fn all(handles: &Handles, request: pb::ReplayCallsRequest) -> R
 }
 
 fn read(asked: &pb::replay_calls_request::Call) -> Result<Replay, Status> {
-    let (ReadLine::Use(call), _) = ReadLine::parse(&asked.record) else {
+    let (ReadLine::KeyUse(call), _) = ReadLine::parse(&asked.record) else {
         return Err(Status::invalid_argument("record: this is not the audit record of a use of keys"));
     };
     status::check_count("session records", asked.session_records.len(), SESSIONS_MAX)?;

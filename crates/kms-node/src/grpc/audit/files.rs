@@ -36,7 +36,7 @@ impl Content {
         }
         let open = move || {
             let file = volume.open(&name)?;
-            // The names of pieces sort in the order of the chain.
+            // The names of segments sort in the order of the chain.
             let is_plain = |name: &String| name.ends_with(".jsonl") && is_verified_file(&region, name);
             let is_written = is_plain(&name) && !volume.names()?.iter().any(|other| is_plain(other) && *other > name);
             let length = if is_written { complete_length(&*file)? } else { file.length()? };
@@ -78,7 +78,7 @@ impl Content {
     }
 }
 
-/// Returns the length of a piece without the record that is being written, which would be reported as unfinished.
+/// Returns the length of a segment without the record that is being written, which would be reported as unfinished.
 fn complete_length(file: &dyn VolumeFile) -> io::Result<u64> {
     let length = file.length()?;
     let count = usize::try_from(length).unwrap_or(usize::MAX).min(RECORD_BYTES_MAX);

@@ -100,7 +100,7 @@ impl File<'_> {
         let digest = snapshot.write(source, recipient, sink).await?;
         let data = std::mem::take(&mut self.data);
         let last = pb::BackupPart { confirmation: digest.to_vec(), taken_at_ms: taken_at.millis(), ..self.part(data) };
-        Ok((SentBackup { confirmation: digest, taken_at }, last))
+        Ok((SentBackup { confirmation: digest, taken_at, follows_file: previous.is_some() }, last))
     }
 
     async fn send_full_parts(&mut self) -> Result<(), Status> {

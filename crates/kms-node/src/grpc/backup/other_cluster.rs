@@ -101,7 +101,7 @@ pub(super) fn check_history(
 
     // A restore of keys alone leaves no record, so its own first keys would look like a history.
     if state.has_only_own_history() && !request.keys_only {
-        if header.origin.store_since > state.founded_at() && !request.second_cluster {
+        if header.origin.store_since > state.bootstrapped_at() && !request.second_cluster {
             return Err(Status::failed_precondition(format!(
                 "this cluster has keys of its own, and is older than the store that has made this backup. {WRONG_CLUSTER}"
             )));

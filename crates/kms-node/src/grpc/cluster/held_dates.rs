@@ -4,7 +4,7 @@ use crate::grpc::recording::Call;
 use crate::grpc::status;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
-use kms_core::regional::{KeyDate, Resolution};
+use kms_core::regional::{Resolution, ScheduledDestruction};
 use kms_proto::cluster::v1 as pb;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(super) fn list(handles: &Handles, request: &pb::ListHeldDatesRequest) -> Res
     if published.may_be_behind() {
         return Err(Status::unavailable(
             "the Region has not reached a majority since its start. Until then it destroys nothing, and it is unknown \
-             which dates it will hold",
+             which deletions it will suspend",
         ));
     }
     let after = request.after.as_ref().map(parse).transpose()?;
@@ -44,21 +44,21 @@ pub(super) async fn resolve(
     let resolve = async |asked: pb::ResolveHeldDatesRequest| {
         crate::grpc::status::check_count("dates", asked.dates.len(), DATES_MAX)?;
         let dates = asked.dates.iter().map(parse).collect::<Result<_, _>>()?;
-        handles.service.resolve_dates(dates, resolution).await.map_err(|error| status::from_kms(&error))?;
+        handles.service.resolve_suspensions(dates, resolution).await.map_err(|error| status::from_kms(&error))?;
         Ok(pb::ResolveHeldDatesResponse {})
     };
     Call::change(name, shown).make(handles, request, resolve).await
 }
 
-fn encode(date: &KeyDate) -> pb::HeldDate {
+fn encode(date: &ScheduledDestruction) -> pb::HeldDate {
     let material_id = date.material_id.map(|id| id.to_string()).unwrap_or_default();
     pb::HeldDate { key_id: date.key_id.to_string(), material_id, at_ms: date.at.map(Timestamp::millis) }
 }
 
-fn parse(date: &pb::HeldDate) -> Result<KeyDate, Status> {
+fn parse(date: &pb::HeldDate) -> Result<ScheduledDestruction, Status> {
     let key_id = KeyId::parse(&date.key_id).map_err(|_invalid| Status::invalid_argument("key_id is not a key ID"))?;
     let material_id =
         Some(&date.material_id).filter(|id| !id.is_empty()).map(|id| KeyMaterialId::parse(id)).transpose();
     let material_id = material_id.map_err(|_invalid| Status::invalid_argument("material_id is not a material ID"))?;
-    Ok(KeyDate { key_id, material_id, at: date.at_ms.map(Timestamp::from_millis) })
+    Ok(ScheduledDestruction { key_id, material_id, at: date.at_ms.map(Timestamp::from_millis) })
 }

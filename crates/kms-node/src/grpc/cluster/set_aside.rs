@@ -5,7 +5,7 @@ use crate::grpc::status;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
 use kms_proto::cluster::v1 as pb;
-use kms_service::{AuditDetails, SetAsideError};
+use kms_service::{AuditDetails, QuarantineError};
 use kms_types::KeyId;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -35,8 +35,8 @@ pub(super) async fn resolve(
             service.return_set_aside(&details, &key_id).await
         };
         done.map_err(|error| match error {
-            SetAsideError::Kms(error) => status::from_kms(&error),
-            SetAsideError::NotSetAside | SetAsideError::Refused(_) => {
+            QuarantineError::Kms(error) => status::from_kms(&error),
+            QuarantineError::NotQuarantined | QuarantineError::Refused(_) => {
                 Status::failed_precondition(format!("{key_id}: {error}"))
             }
         })?;

@@ -34,7 +34,7 @@ impl Consent {
             _ if loss.is_empty() => return Ok(()),
             Self::Plan(agreed) if *agreed == hash(loss) => return Ok(()),
             Self::Plan(_) => format!("the keys that would be lost with {region} have changed since the plan"),
-            Self::Nothing if keys > 0 => format!("no other Region has a usable copy of {keys} keys of {region}"),
+            Self::Nothing if keys > 0 => format!("no other Region has a usable copy of {keys} of the keys of {region}"),
             Self::Nothing => format!("{region} does not answer, so its single-Region keys are unknown"),
         };
         Err(Status::failed_precondition(reason))

@@ -13,7 +13,7 @@ use opentelemetry::trace::FutureExt as _;
 use std::time::{Duration, Instant};
 
 /// Answers a request that is signed for the Region of `link`. The Region that answers records and counts it. It takes no
-/// turn among this Region's requests, so that a silent Region cannot delay local cryptography.
+/// slot among this Region's requests, so that a silent Region cannot delay local cryptography.
 pub(super) async fn forward(
     client: &Client,
     link: &Link,

@@ -1,7 +1,7 @@
-//! Archives or deletes the old pieces of the audit log, as `[audit]` says.
+//! Archives or deletes the old segments of the audit log, as `[audit]` says.
 
 use super::RegionAudit;
-use crate::config::OldPieces;
+use crate::config::OldSegments;
 use kms_audit::{
     ArchiveError, ArchivePlace, Day, Destination, DiskVolume, Moved, Pulse, ServiceEvent, Tree, remember_mounts,
 };
@@ -14,16 +14,16 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Time between two checks whether a piece has closed.
+/// Time between two checks whether a segment has closed.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Longest time between two rounds. Pieces also grow old without requests, and a failure may pass.
+/// Longest time between two rounds. Segments also grow old without requests, and a failure may pass.
 const ROUND_INTERVAL: Duration = Duration::from_secs(30);
 /// How long a mirror's failure outweighs reports without one, which may come from a second mirror.
 const MIRROR_PRECEDENCE: Duration = Duration::from_secs(10);
 /// Most characters of a mirror's failure that are shown.
 const MIRROR_CHARS_MAX: usize = 500;
 
-/// Why the node or its mirror does not remove old pieces.
+/// Why the node or its mirror does not remove old segments.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     own: Mutex<Option<String>>,
@@ -56,14 +56,14 @@ impl Failures {
     }
 }
 
-/// Runs a round whenever a piece has closed, until shutdown.
+/// Runs a round whenever a segment has closed, until shutdown.
 pub(crate) async fn run(
     audit: Arc<RegionAudit>,
     control: ControlNode,
-    old_pieces: OldPieces,
+    old_segments: OldSegments,
     shutdown: CancellationToken,
 ) {
-    if let OldPieces::MoveTo(archive) = &old_pieces {
+    if let OldSegments::MoveTo(archive) = &old_segments {
         remember_mounts(archive);
     }
 
@@ -71,8 +71,8 @@ pub(crate) async fn run(
     let mut last_day = None;
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         let now = audit.upkeep_time();
-        let open = audit.log.open_piece();
-        if last_round.is_some_and(|(piece, at): (_, Instant)| piece == open && at.elapsed() < ROUND_INTERVAL) {
+        let open = audit.log.open_segment();
+        if last_round.is_some_and(|(segment, at): (_, Instant)| segment == open && at.elapsed() < ROUND_INTERVAL) {
             continue;
         }
         last_round = Some((open, Instant::now()));
@@ -82,7 +82,7 @@ pub(crate) async fn run(
         let round = Round {
             audit: Arc::clone(&audit),
             control: control.clone(),
-            old_pieces: old_pieces.clone(),
+            old_segments: old_segments.clone(),
             pulse: Arc::default(),
             shutdown: shutdown.clone(),
         };
@@ -91,12 +91,12 @@ pub(crate) async fn run(
     }
 }
 
-/// One attempt to remove every piece that is old.
+/// One attempt to remove every segment that is old.
 #[derive(Clone)]
 struct Round {
     audit: Arc<RegionAudit>,
     control: ControlNode,
-    old_pieces: OldPieces,
+    old_segments: OldSegments,
     pulse: Arc<Pulse>,
     shutdown: CancellationToken,
 }
@@ -137,17 +137,17 @@ impl Round {
         if let Err(error) = log.keep_space_for_notes() {
             tracing::debug!(error = with_causes(&error), "no space is kept for the next note of removed audit records");
         }
-        new_day.map(|today| log.close_misdated_piece(today)).transpose()?;
+        new_day.map(|today| log.close_misdated_segment(today)).transpose()?;
 
         let continues = || {
             self.pulse.beat();
             !self.shutdown.is_cancelled()
         };
         loop {
-            let moved = match &self.old_pieces {
-                OldPieces::Stay => None,
-                OldPieces::Expire => log.remove_old(Destination::Expiry, now, &continues)?,
-                OldPieces::MoveTo(archive) => {
+            let moved = match &self.old_segments {
+                OldSegments::Stay => None,
+                OldSegments::Expire => log.remove_old(Destination::Expiry, now, &continues)?,
+                OldSegments::MoveTo(archive) => {
                     remember_mounts(archive);
                     let to: Arc<dyn Tree> = Arc::new(DiskVolume::new(archive.clone()));
                     let keys = self.audit.archive_keys(&self.control.state());
@@ -168,9 +168,9 @@ impl Round {
 
     /// Logs a failure, and records the first one of a series.
     async fn report(&self, error: &(dyn std::error::Error + Sync + 'static)) {
-        let cause = match &self.old_pieces {
-            OldPieces::MoveTo(archive) => format!("audit.archive_to {}: {}", archive.display(), with_causes(error)),
-            OldPieces::Stay | OldPieces::Expire => with_causes(error),
+        let cause = match &self.old_segments {
+            OldSegments::MoveTo(archive) => format!("audit.archive_to {}: {}", archive.display(), with_causes(error)),
+            OldSegments::Stay | OldSegments::Expire => with_causes(error),
         };
         tracing::error!(cause, "old audit records are not removed, so the audit log keeps growing");
 

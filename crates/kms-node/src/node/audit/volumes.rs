@@ -1,6 +1,6 @@
 //! The space on this node's volumes and on its mirror's, and when each of them is full.
 
-use crate::config::{NodeConfig, OldPieces};
+use crate::config::{NodeConfig, OldSegments};
 use crate::node::process::beat;
 use kms_audit::{Space, SpaceForecast, SpaceHistory};
 use parking_lot::Mutex;
@@ -40,7 +40,7 @@ impl Volumes {
         if device(&audit) != device(&config.data_dir) {
             own.push(OwnVolume::new("audit", &audit));
         }
-        if let OldPieces::MoveTo(archive) = &config.audit.old_pieces {
+        if let OldSegments::MoveTo(archive) = &config.audit.old_segments {
             own.push(OwnVolume::new("archive", archive));
         }
         Self { own, mirror: Mutex::new(None) }

@@ -10,9 +10,9 @@
 //! Only dedicated threads touch the folder, and nothing waits for them without a deadline. So a volume that hangs stops
 //! neither cryptography nor the withdrawal of access (`docs/adr/0027-backup-folder.md`).
 
+mod bootstrap;
 mod changes_file;
 pub(crate) mod following;
-mod founding;
 mod inspector;
 pub(crate) mod keeper;
 mod legacy_copy;
@@ -94,7 +94,7 @@ struct Health {
     /// Why old files could not be removed.
     removal_fault: Option<String>,
     found: Found,
-    founding: founding::Guard,
+    bootstrap: bootstrap::Guard,
     /// Surveys of the folder since the start of the node.
     surveys: u64,
     evidence: Evidence,
@@ -139,7 +139,7 @@ struct Found {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
     /// The control log lacks the Region's signing key, so a restore could not verify what the Region signs. A new Region
-    /// that restores itself also waits here for the founding of its cluster to end.
+    /// that restores itself also waits here for the bootstrap of its cluster to end.
     Registering,
     /// The cluster is being migrated. The folder is only read, because it may show that the store is stale.
     Migrating,
@@ -183,7 +183,7 @@ impl BackupFolder {
             generation: None,
             removal_fault: None,
             found: Found::default(),
-            founding: founding::Guard::Unread,
+            bootstrap: bootstrap::Guard::Unread,
             surveys: 0,
             evidence: Evidence::default(),
             suspect_since: ledger.suspect_since()?,
@@ -251,14 +251,14 @@ impl BackupFolder {
     }
 
     /// Returns the facts for the Region's verdict, and whether the folder has been read or found away since the start.
-    pub(crate) fn condition(&self, is_unfounded: bool) -> (verdict::Folder, bool) {
+    pub(crate) fn condition(&self, is_unbootstrapped: bool) -> (verdict::Folder, bool) {
         self.refresh();
         let health = self.health.borrow().clone();
         let write_fault = if let Phase::Failed(fault) = &health.phase { Some(fault.clone()) } else { None };
         let is_read = health.surveys > 0 || write_fault.is_some();
         let folder = verdict::Folder {
             directory: self.config.directory.display().to_string(),
-            prevents_founding: is_unfounded && health.founding == founding::Guard::Prevents,
+            prevents_founding: is_unbootstrapped && health.bootstrap == bootstrap::Guard::Prevents,
             write_fault,
             lacks_changes: is_read && health.evidence.lacks_changes(),
             waits: self.waits(&health),
@@ -276,7 +276,7 @@ impl BackupFolder {
     /// Returns whether a key or alias that the store lacks may still return: automatically, with the data volume, or with
     /// the restore of a lost cluster.
     fn waits(&self, health: &Health) -> bool {
-        let is_unknown = self.config.self_restore || health.founding == founding::Guard::Prevents;
+        let is_unknown = self.config.self_restore || health.bootstrap == bootstrap::Guard::Prevents;
         let is_awaited = self.restores_itself() || !health.found.of_lost_cluster.is_empty();
         health.phase == Phase::Registering && is_unknown || is_awaited && health.evidence.lacks_changes()
     }

@@ -3,7 +3,7 @@
 //!
 //! Each row has a version, 1, and then times in milliseconds, 8 bytes big endian each. The first row has the time at
 //! which the last complete backup was made. The second has the time of the last backup, then start and end of each gap.
-//! The third has the times of the latest single files.
+//! The third has the times of the latest single files. The fourth has the time of the last complete file of a series.
 
 use crate::error::NodeError;
 use kms_core::recovery::backup_folder::keys_without_backup;
@@ -19,6 +19,7 @@ use std::time::Instant;
 const LAST_KEY: &[u8] = b"backup/last";
 const HISTORY_KEY: &[u8] = b"backup/history";
 const FILES_KEY: &[u8] = b"backup/files";
+const LAST_OF_SERIES_KEY: &[u8] = b"backup/last-of-series";
 /// Most single files on record. A series ends if the Region makes more between two of its files.
 const FILES_MAX: usize = 1_024;
 const VERSION: u8 = 1;
@@ -29,6 +30,7 @@ const COUNT_REUSE: u32 = 20;
 pub(crate) struct BackupHistory {
     store: Arc<dyn Store>,
     last: Mutex<Option<Timestamp>>,
+    last_of_series: Mutex<Option<Timestamp>>,
     history: Mutex<StoreHistory>,
     /// The last backup that was sent. It counts once the receiver has confirmed that it is on stable storage.
     sent: Mutex<Option<SentBackup>>,
@@ -43,6 +45,8 @@ pub(crate) struct SentBackup {
     pub(crate) confirmation: [u8; 32],
     /// When it was made.
     pub(crate) taken_at: Timestamp,
+    /// Whether it follows an earlier file in its directory, as the files of a timer do.
+    pub(crate) follows_file: bool,
 }
 
 impl BackupHistory {
@@ -52,7 +56,8 @@ impl BackupHistory {
     /// Fails when the store does, or a row is damaged.
     pub(crate) fn open(store: Arc<dyn Store>, since: Timestamp, now: Timestamp) -> anyhow::Result<Self> {
         let mut history = load(store.as_ref(), since)?.unwrap_or(StoreHistory::new(since));
-        let last = store.get(Keyspace::Node, LAST_KEY)?.map(|row| parse(&row)).transpose()?.map(|(last, _)| last);
+        let last = load_time(store.as_ref(), LAST_KEY)?;
+        let last_of_series = load_time(store.as_ref(), LAST_OF_SERIES_KEY)?;
         // Earlier versions record only this.
         history.backed_up(last.unwrap_or(since));
         history.started(now);
@@ -60,6 +65,7 @@ impl BackupHistory {
         Ok(Self {
             store,
             last: Mutex::new(last),
+            last_of_series: Mutex::new(last_of_series),
             history: Mutex::new(history),
             sent: Mutex::default(),
             counted: Mutex::default(),
@@ -108,6 +114,12 @@ impl BackupHistory {
         *self.last.lock()
     }
 
+    /// Returns when the last complete file was made that followed an earlier one. Neither the backup folder nor a file on
+    /// its own counts, so this shows whether a timer still works.
+    pub(crate) fn last_of_series(&self) -> Option<Timestamp> {
+        *self.last_of_series.lock()
+    }
+
     /// Records that a backup was sent.
     pub(crate) fn sent(&self, backup: SentBackup) {
         *self.sent.lock() = Some(backup);
@@ -121,6 +133,11 @@ impl BackupHistory {
         let sent = *self.sent.lock();
         let Some(backup) = sent.filter(|sent| sent.confirmation == *confirmation) else { return Ok(false) };
         self.record(backup.taken_at)?;
+
+        if backup.follows_file {
+            self.store.put_durably(Keyspace::Node, LAST_OF_SERIES_KEY, &row([backup.taken_at]))?;
+            *self.last_of_series.lock() = Some(backup.taken_at);
+        }
         Ok(true)
     }
 
@@ -154,6 +171,11 @@ pub(crate) fn load(store: &dyn Store, since: Timestamp) -> anyhow::Result<Option
     let (last_backup, gaps) = parse(&row)?;
     let gaps = gaps.as_chunks().0.iter().map(|[from, until]| (*from, *until)).collect();
     Ok(Some(StoreHistory { since, last_backup, gaps }))
+}
+
+fn load_time(store: &dyn Store, key: &[u8]) -> anyhow::Result<Option<Timestamp>> {
+    let Some(row) = store.get(Keyspace::Node, key)? else { return Ok(None) };
+    Ok(Some(parse(&row)?.0))
 }
 
 fn save(store: &dyn Store, history: &StoreHistory) -> Result<(), StoreError> {
@@ -199,7 +221,8 @@ mod tests {
         let backups = open(&store, 1);
         assert!(!backups.confirm(&[1; 32]).unwrap());
         for (id, at) in [(1, 7), (2, 258)] {
-            backups.sent(SentBackup { confirmation: [id; 32], taken_at: Timestamp::from_millis(at) });
+            let taken_at = Timestamp::from_millis(at);
+            backups.sent(SentBackup { confirmation: [id; 32], taken_at, follows_file: false });
         }
         assert!(!backups.confirm(&[1; 32]).unwrap());
         assert_eq!(open(&store, 1).last(), None);
@@ -207,5 +230,24 @@ mod tests {
         // Frozen: these bytes are in databases in the field.
         assert_eq!(store.get(Keyspace::Node, LAST_KEY).unwrap(), Some(vec![1, 0, 0, 0, 0, 0, 0, 1, 2]));
         assert_eq!(open(&store, 1).last(), Some(Timestamp::from_millis(258)));
+    }
+
+    #[test]
+    fn neither_the_folder_nor_a_file_on_its_own_hides_a_stopped_timer() {
+        let (store, at) = (Arc::new(MemoryStore::default()) as Arc<dyn Store>, Timestamp::from_millis);
+        let backups = open(&store, 1);
+        let make_file = |taken_at, follows_file| {
+            backups.sent(SentBackup { confirmation: [1; 32], taken_at, follows_file });
+            assert!(backups.confirm(&[1; 32]).unwrap());
+        };
+
+        make_file(at(2), false);
+        assert_eq!(backups.last_of_series(), None);
+
+        make_file(at(3), true);
+        make_file(at(4), false);
+        backups.record(at(5)).unwrap();
+        assert_eq!((backups.last_of_series(), backups.last()), (Some(at(3)), Some(at(5))));
+        assert_eq!(open(&store, 6).last_of_series(), Some(at(3)));
     }
 }

@@ -1,4 +1,4 @@
-//! Recognises the backups of this installation, also across a new founding, by the certificate authorities that they name.
+//! Recognises the backups of this installation, also across a new bootstrap, by the certificate authorities that they name.
 //! Their signing keys tell the clusters of an installation apart.
 
 use crate::tls::NodeTls;

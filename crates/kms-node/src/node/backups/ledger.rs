@@ -46,7 +46,7 @@ pub(crate) struct Ledger(pub(super) Arc<dyn Store>);
 /// What a Region does about changes that it lacks.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Reaction {
-    HoldDates,
+    SuspendDestructions,
     /// The store becomes suspect.
     Wait,
 }
@@ -207,7 +207,7 @@ impl Ledger {
         first: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let key = match reaction {
-            Reaction::HoldDates => format!("backup/noticed/{generation}").into_bytes(),
+            Reaction::SuspendDestructions => format!("backup/noticed/{generation}").into_bytes(),
             Reaction::Wait => format!("backup/awaited/{generation}").into_bytes(),
         };
         if self.numbers(Keyspace::Node, &key)?.is_none_or(|[noticed]| noticed < bytes) {

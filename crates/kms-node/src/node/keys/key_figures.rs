@@ -109,8 +109,8 @@ impl CountedRequests {
     /// Returns whether records after a position were archived or have expired, so that no start could count them again.
     async fn log_begins_after(&self, position: Option<Cursor>) -> bool {
         let audit = Arc::clone(&self.audit);
-        let oldest = spawn_blocking(move || audit.files().ok()?.pieces().first().copied()).await.ok().flatten();
-        oldest.map(|piece| Cursor { day: piece.day, offset: piece.start }) > position
+        let oldest = spawn_blocking(move || audit.files().ok()?.segments().first().copied()).await.ok().flatten();
+        oldest.map(|segment| Cursor { day: segment.day, offset: segment.start }) > position
     }
 
     /// Counts and saves what the log has at the end of the node. What is left out is counted after the next start.
@@ -138,7 +138,7 @@ impl CountedRequests {
         let expiring = self.service.expiring_keys().into_iter();
         figures.observe(now, expiring.map(|(account, key, valid_to)| Expiring { account, key, valid_to }));
         if figures.are_ahead_of(now) {
-            let log_start = self.audit.files()?.pieces().first().map(|it| Cursor { day: it.day, offset: it.start });
+            let log_start = self.audit.files()?.segments().first().map(|it| Cursor { day: it.day, offset: it.start });
             tracing::warn!("the clock was far ahead: the requests of each key are counted again from the audit log");
             prepare_recount(&mut figures, log_start, now);
         }

@@ -1,4 +1,4 @@
-//! Threads for work that takes long, such as generating and using RSA keys. Callers take turns at them, and the queues
+//! Threads for work that takes long, such as generating and using RSA keys. Callers are queued fairly, and the queues
 //! are short, so that no work waits longer than its client.
 
 use crate::node::process::runtimes::SideRuntime;
@@ -52,24 +52,24 @@ impl Workers for WorkerThreads {
 /// Work of one kind.
 #[derive(Debug)]
 struct Queue {
-    /// One turn for each thread.
-    turns: Arc<FairQueue>,
+    /// One slot for each thread.
+    slots: Arc<FairQueue>,
     timeout: Duration,
 }
 
 impl Queue {
     fn new(threads: usize, waiting_per_thread: usize, timeout: Duration) -> Self {
         let limits = QueueLimits { shared: threads, reserved: 0, waiting: threads * waiting_per_thread };
-        Self { turns: FairQueue::new(limits), timeout }
+        Self { slots: FairQueue::new(limits), timeout }
     }
 
     async fn run(&self, caller: CallerName, threads: Handle, work: Work) -> Result<(), NotBegun> {
-        let turn = tokio::time::timeout(self.timeout, self.turns.turn(caller)).await;
-        let turn = turn.map_err(|_elapsed| NotBegun::Late)?.ok_or(NotBegun::QueueFull)?;
+        let slot = tokio::time::timeout(self.timeout, self.slots.slot(caller)).await;
+        let slot = slot.map_err(|_elapsed| NotBegun::Late)?.ok_or(NotBegun::QueueFull)?;
 
         // The work continues if its caller disconnects, and occupies its thread until it ends.
         let done = threads.spawn_blocking(move || {
-            let _turn = turn;
+            let _slot = slot;
             work();
         });
         if done.await.is_err() {

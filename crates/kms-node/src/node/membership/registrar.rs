@@ -30,8 +30,8 @@ use tokio_util::sync::CancellationToken;
 const STEP_PAUSE: Duration = Duration::from_millis(100);
 /// Pause between two checks of an entry that is as it should be.
 const SETTLED_PAUSE: Duration = Duration::from_secs(1);
-/// Longest wait for the leader's answer.
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for the leader's answer, which takes two round trips.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the registrar uses.
 pub(crate) struct RegistrarParts {
@@ -293,8 +293,8 @@ impl Registrar {
         tracing::error!(
             fingerprint,
             "this Region has new keys: nothing is sealed to it, and its signatures are invalid, until an operator \
-             confirms them: meridian region trust {} --cluster FILE; its single-Region keys, aliases, grants and \
-             imported key material are gone unless there is a backup",
+             puts its former root key back, or confirms them: meridian region trust {} --cluster FILE; its \
+             single-Region keys, aliases, grants and imported key material are gone unless there is a backup",
             registration.region
         );
     }

@@ -24,7 +24,7 @@ use anyhow::Context as _;
 use kms_audit::{MembershipChange, ServiceEvent};
 use kms_control::{ControlError, ControlNode};
 use kms_core::control::{ControlState, MemberStanding};
-use kms_core::recovery::set_aside::DAYS;
+use kms_core::recovery::quarantine::DAYS;
 use kms_files::files;
 use kms_types::with_causes;
 use parking_lot::Mutex;

@@ -129,7 +129,7 @@ impl Review {
         if held > 0 {
             tracing::warn!(
                 held,
-                "deletion and expiry dates from a copy of the data directory are held and destroy nothing: see `meridian \
+                "scheduled deletions and expiries from a copy of the data directory are suspended: see `meridian \
                  region held-dates {}`",
                 self.published.region()
             );

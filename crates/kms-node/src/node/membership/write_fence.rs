@@ -21,8 +21,8 @@ use tokio::time::Instant;
 const MARKER: &str = "closed";
 /// After this time, the change that closed the store is committed or never will be. An operator's call ends after 30 s.
 const DECIDED_AFTER: Duration = Duration::from_secs(60);
-/// Longest wait for a majority's confirmation.
-const CONFIRM_DEADLINE: Duration = Duration::from_secs(2);
+/// Longest wait for a majority's confirmation, which takes two round trips.
+const CONFIRM_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Whether the store is closed.
 #[derive(Debug)]

@@ -19,7 +19,7 @@ struct Known {
     configured: BTreeMap<RegionName, (u64, String)>,
     /// Nodes that are no longer members.
     removed: BTreeSet<u64>,
-    /// The latest node of each Region. A cluster that was founded again has no record of the nodes before it.
+    /// The latest node of each Region. A cluster that was bootstrapped again has no record of the nodes before it.
     latest: BTreeMap<RegionName, u64>,
 }
 

@@ -38,6 +38,8 @@ impl TlsDialer {
             tls: Arc::clone(tls.client()),
             revocations: tls.revocations().clone(),
             user_agent: user_agent(config.partition),
+            // A heartbeat is longer than a round trip.
+            connect_timeout: kms_tls::CONNECT_TIMEOUT.max(config.raft.heartbeat * 3),
         };
         Self { calls, generation: Arc::clone(tls.generation()), addresses, reserve, runtime: Handle::current() }
     }

@@ -23,7 +23,7 @@ pub(crate) fn check(config: &NodeConfig, store: &dyn Store) -> anyhow::Result<()
         "{directory} has format level {level}, and this version runs at level {floor} or later. No data was changed.
 
 If the cluster runs version 0.6, start that version again, and run its `meridian upgrade finish` first.
-Otherwise migrate the cluster (docs/earlier-versions.md):
+Otherwise migrate the cluster (docs/upgrades.md#migrate-a-cluster):
   1. Stop all Regions. Before that, resolve what the former version's `meridian status` reports.
   2. Copy their data directories and backup folders. The copies are the only way back.
   3. Start each Region once with `meridian node --migrate`, or with MERIDIAN_MIGRATE=true.

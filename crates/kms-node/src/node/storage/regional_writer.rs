@@ -343,7 +343,7 @@ impl Writer {
         self.pending.add(changes.iter().filter_map(|change| match change {
             RegionalChange::PutKey(record) if record.is_multi_region() => Some(record.key_id),
             RegionalChange::PutStamps(key_id, _) if key_id.is_multi_region() => Some(*key_id),
-            RegionalChange::DeleteHeldDate(date) if date.key_id.is_multi_region() => Some(date.key_id),
+            RegionalChange::DeleteSuspension(date) if date.key_id.is_multi_region() => Some(date.key_id),
             _ => None,
         }));
         self.changed.send_modify(|generation| *generation = generation.wrapping_add(1));

@@ -280,16 +280,16 @@ pub struct StatusResponse {
     /// What is left of an operator's extension of the lease; absent without one.
     #[prost(uint64, optional, tag = "35")]
     pub identity_extension_left_ms: ::core::option::Option<u64>,
-    /// Deletion and expiry dates from a copy of the data directory, which wait for a decision; see ListHeldDates.
+    /// Suspended deletions and expiries from a copy of the data directory, which wait for a decision; see ListHeldDates.
     #[prost(uint64, tag = "36")]
     pub held_date_count: u64,
-    /// Keys that are set aside; see ListSetAside.
+    /// Quarantined keys; see ListSetAside.
     #[prost(uint64, tag = "50")]
     pub set_aside_count: u64,
     /// Keys whose deletion is scheduled, including primary keys that wait for their replicas.
     #[prost(uint64, optional, tag = "320")]
     pub keys_pending_deletion: ::core::option::Option<u64>,
-    /// The earliest of these deletions that has a date and is not held.
+    /// The earliest of these deletions that has a date and is not suspended.
     #[prost(message, optional, tag = "321")]
     pub next_deletion: ::core::option::Option<ScheduledDeletion>,
     /// The node's files that are not those of the other Regions, or not the Region's latest.
@@ -603,7 +603,7 @@ pub struct HeldDate {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListHeldDatesRequest {
-    /// The last date of the previous page.
+    /// The last item of the previous page.
     #[prost(message, optional, tag = "1")]
     pub after: ::core::option::Option<HeldDate>,
 }
@@ -620,7 +620,7 @@ pub struct ResolveHeldDatesRequest {
     /// At most 100.
     #[prost(message, repeated, tag = "1")]
     pub dates: ::prost::alloc::vec::Vec<HeldDate>,
-    /// True lets the dates take effect. False cancels the deletions and removes the expiry of the material.
+    /// True lets them take effect. False cancels the deletions and removes the expiry of the material.
     #[prost(bool, tag = "2")]
     pub apply: bool,
 }
@@ -3200,7 +3200,7 @@ pub struct AuditHole {
     pub after_ms: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "3")]
     pub before_ms: ::core::option::Option<u64>,
-    /// Whether a file is damaged. Otherwise their piece was removed during the search.
+    /// Whether a file is damaged. Otherwise their segment was removed during the search.
     #[prost(bool, tag = "4")]
     pub is_damage: bool,
 }
@@ -3222,7 +3222,7 @@ pub struct DescribeAuditLogResponse {
     pub removed: ::prost::alloc::vec::Vec<describe_audit_log_response::Removed>,
     #[prost(message, repeated, tag = "3")]
     pub losses: ::prost::alloc::vec::Vec<describe_audit_log_response::Loss>,
-    /// Whether a piece begins or ends with something that is no record.
+    /// Whether a segment begins or ends with something that is no record.
     #[prost(bool, tag = "4")]
     pub has_damage: bool,
     /// If asked for: the hash in hex, or empty if the record is missing or damaged.
@@ -3378,7 +3378,7 @@ pub struct AuditPage {
     #[prost(bytes = "vec", tag = "5")]
     pub packed_records: ::prost::alloc::vec::Vec<u8>,
     /// For a mirror, once format level 10 is in force: the earlier time of the Region's two clocks, in milliseconds since
-    /// the Unix epoch. From then on the mirror stores pieces, and lets no record expire before this time has reached its date.
+    /// the Unix epoch. From then on the mirror stores segments, and lets no record expire before this time has reached its date.
     #[prost(uint64, optional, tag = "6")]
     pub upkeep_time_ms: ::core::option::Option<u64>,
     /// In the first page of a search whose period has records that were archived or have expired: the time of the oldest
@@ -4198,7 +4198,7 @@ pub struct RestoredKey {
     /// Grants that stay away because their grantee was deleted, or is another principal of the same name now.
     #[prost(uint32, tag = "5")]
     pub grants_left_out: u32,
-    /// The key gets a deletion date, which is held.
+    /// The key gets a scheduled deletion, which is suspended.
     #[prost(bool, tag = "6")]
     pub was_pending_deletion: bool,
     /// The residency rule that forbids the key in this Region; it stays away then. Empty if none does.
@@ -4626,7 +4626,7 @@ pub struct DescribeCertificatesRequest {}
 /// All certificates are DER.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeCertificatesResponse {
-    /// The trusted authorities.
+    /// The trusted CAs.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub authorities: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
     /// The Region's certificate, then the intermediate ones.
@@ -4951,7 +4951,7 @@ pub struct PollResponse {
     /// When the certificates in force expire, by their kind: "api", "cluster" or "authority".
     #[prost(btree_map = "string, uint64", tag = "6")]
     pub certificate_ends_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
-    /// How long they are valid in all. The authority is left out.
+    /// How long they are valid in all. The CA is left out.
     #[prost(btree_map = "string, uint64", tag = "80")]
     pub certificate_lifetimes_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
     /// The last audit record that another Region has countersigned; absent if there is none.
@@ -5164,7 +5164,7 @@ pub struct ListKeyPropertiesRequest {
     /// Return `grant_ids` in place of `grants`.
     #[prost(bool, tag = "6")]
     pub grant_ids_only: bool,
-    /// Answer even if the store may be an older copy.
+    /// Answer even if the store may be rolled back.
     #[prost(bool, tag = "7")]
     pub even_if_outdated: bool,
 }
@@ -5217,7 +5217,7 @@ pub struct KeyProperties {
     /// With `grant_ids_only`: the IDs of the grants in ascending order, 32 bytes each.
     #[prost(bytes = "vec", tag = "20")]
     pub grant_ids: ::prost::alloc::vec::Vec<u8>,
-    /// With `even_if_outdated`: the store may be an older copy.
+    /// With `even_if_outdated`: the store may be rolled back.
     #[prost(bool, tag = "21")]
     pub may_lack_changes: bool,
 }

@@ -506,7 +506,7 @@ pub struct ProbeResponse {
     /// Node IDs of the voters that the node knows.
     #[prost(uint64, repeated, tag = "52")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
-    /// The node's backup folder has files of this installation, or has not been read yet. No cluster may be founded then.
+    /// The node's backup folder has files of this installation, or has not been read yet. No cluster may be bootstrapped then.
     #[prost(bool, tag = "55")]
     pub prevents_founding: bool,
     /// Drawn at the start of the node, which sends it with every call in the header `meridian-process`. Absent before 0.5.

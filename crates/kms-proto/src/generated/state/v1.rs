@@ -571,7 +571,7 @@ pub struct ChangeMembers {
 pub mod change_members {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Change {
-        /// The members that founded the cluster.
+        /// The members that bootstrapped the cluster.
         #[prost(message, tag = "1")]
         Record(super::Members),
         #[prost(message, tag = "2")]

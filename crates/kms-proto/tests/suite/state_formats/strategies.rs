@@ -314,7 +314,11 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
     let unreported = key().prop_map(RegionalChange::PutUnreported);
     let held = (key(), proptest::option::of((time(), proptest::option::of(material())))).prop_map(|(key_id, date)| {
         let (at, material_id) = date.unzip();
-        RegionalChange::PutHeldDate(kms_core::regional::KeyDate { key_id, material_id: material_id.flatten(), at })
+        RegionalChange::PutSuspension(kms_core::regional::ScheduledDestruction {
+            key_id,
+            material_id: material_id.flatten(),
+            at,
+        })
     });
     prop_oneof![
         record(),

@@ -115,7 +115,7 @@ async fn an_import_that_the_key_set_lacks_is_reported_as_returning() {
     let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
     let empty = back_up(&before).await.remove(0);
     before.advance_days(1);
-    before.door(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
+    before.importer(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
     before.settle().await;
     let imported = back_up(&before).await.remove(0);
     let after = two_regions(2);
@@ -128,15 +128,15 @@ async fn an_import_that_the_key_set_lacks_is_reported_as_returning() {
 async fn a_withdrawn_import_stays_withdrawn_in_a_new_cluster_in_any_order() {
     let before = two_regions(0);
     let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
-    before.door(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
+    before.importer(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
     before.replicate(HERE, &key_id, THERE).await.unwrap();
     before.settle().await;
     before.advance_days(1);
-    let door = before.door(HERE, &key_id).await;
-    let pending = door.import_as(kms_types::ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
+    let importer = before.importer(HERE, &key_id).await;
+    let pending = importer.import_as(kms_types::ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
     before.settle().await;
     for material in [[1; 32], [2; 32]] {
-        before.door(THERE, &key_id).await.import(&material).await.unwrap();
+        before.importer(THERE, &key_id).await.import(&material).await.unwrap();
     }
     let mut backups = Vec::new();
     for is_withdrawn in [false, true] {

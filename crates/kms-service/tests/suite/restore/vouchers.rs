@@ -130,7 +130,7 @@ async fn with_two_imports(spec: KeySpec, is_multi_region: bool) -> ([Cluster; 2]
         let pair = spec.is_asymmetric().then(|| generate_data_key_pair(spec, first.entropy()).unwrap());
         let material = pair.map_or(vec![byte; 32], |pair| pair.private_key_der.to_vec());
         store.advance_days(2);
-        store.door(HERE, &key_id).await.import(&material).await.unwrap();
+        store.importer(HERE, &key_id).await.import(&material).await.unwrap();
         store.settle().await;
     }
     (stores, key_id)

@@ -37,7 +37,7 @@ pub(crate) fn wrap(algorithm: WrappingAlgorithm, public_key: &[u8], material: &[
 }
 
 /// An import token with its wrapping key, for any number of imports into one key of one Region.
-pub(crate) struct Door<'a> {
+pub(crate) struct Importer<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) at: &'a str,
     pub(crate) key_id: String,
@@ -45,7 +45,7 @@ pub(crate) struct Door<'a> {
     pub(crate) parameters: GetParametersForImportResponse,
 }
 
-impl Door<'_> {
+impl Importer<'_> {
     /// Returns the request for material that does not expire.
     pub(crate) fn request(&self, material: &[u8]) -> ImportKeyMaterialRequest {
         ImportKeyMaterialRequest {
@@ -110,13 +110,13 @@ impl Cluster {
         self.at(at).get_parameters_for_import(admin(request)).await
     }
 
-    pub(crate) async fn door<'a>(&'a self, at: &'a str, key_id: &str) -> Door<'a> {
+    pub(crate) async fn importer<'a>(&'a self, at: &'a str, key_id: &str) -> Importer<'a> {
         let algorithm = match self.describe(at, key_id).await.unwrap().key_spec.is_asymmetric() {
             true => WrappingAlgorithm::RsaAesKeyWrapSha256,
             false => WrappingAlgorithm::RsaesOaepSha256,
         };
         let parameters = self.import_parameters(at, key_id, algorithm, WrappingKeySpec::Rsa2048).await.unwrap();
-        Door { cluster: self, at, key_id: key_id.to_owned(), algorithm, parameters }
+        Importer { cluster: self, at, key_id: key_id.to_owned(), algorithm, parameters }
     }
 
     pub(crate) async fn delete_import(

@@ -4,15 +4,15 @@ use crate::cli::health;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
 use clap::Args;
-use kms_agent::{STATUS_PATH, Status, UseStatus};
-use kms_client::text::{counted, grouped};
+use kms_agent::{KeyUseStatus, STATUS_PATH, Status};
+use kms_client::text::{grouped, key_uses};
 use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Longer than the agent waits for its checks.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// List each use that a running agent has seen, with the Regions that would serve it, or the cause.
+/// List each caller, key and operation that a running agent has seen, and the Regions that it can fail over to.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -49,21 +49,21 @@ pub(super) fn run(args: &StatusArgs) -> anyhow::Result<()> {
     let staying = status.uses.iter().filter(|usage| usage.regions.is_empty()).count();
     let problem = match status.uses.len() {
         0 => "the agent has seen no call yet, so it cannot say whether the program would fail over".to_owned(),
-        all if staying > 0 => format!("{staying} of {} cannot fail over", counted(all, "use")),
-        _ if status.is_truncated => "the program has more uses than the agent can check".to_owned(),
+        all if staying > 0 => format!("{staying} of {} cannot fail over", key_uses(all)),
+        _ if status.is_truncated => "the program has more uses of keys than the agent can check".to_owned(),
         _ => return Ok(()),
     };
     Err(Failure::failed(problem).into())
 }
 
-fn table(uses: &[UseStatus]) -> String {
+fn table(uses: &[KeyUseStatus]) -> String {
     let header = ["CALLER", "KEY", "OPERATION", "CALLS", "FAILS OVER TO"];
     // These widths always fit, so the table never loses its last column.
     let fit = Fit { optional: &["CALLS"], least: &[("CALLER", 16), ("OPERATION", 16), ("FAILS OVER TO", 26)] };
     fit.table_with_notes(&header, uses.iter().map(row))
 }
 
-fn row(usage: &UseStatus) -> (Vec<String>, Vec<String>) {
+fn row(usage: &KeyUseStatus) -> (Vec<String>, Vec<String>) {
     let regions = match &usage.cause {
         Some(_) => "none".to_owned(),
         None if usage.regions.is_empty() => "not checked yet".to_owned(),
@@ -81,11 +81,11 @@ mod tests {
 
     #[test]
     fn a_wide_row_keeps_its_key_and_its_regions() {
-        let usage = UseStatus {
+        let usage = KeyUseStatus {
             caller: "role/a-role-with-a-name-of-unusual-length".to_owned(),
             key: "mrk-1234abcd12ab34cd56ef1234567890ab".to_owned(),
             operation: "GenerateDataKeyPairWithoutPlaintext".to_owned(),
-            home: "us-east-1".to_owned(),
+            local: "us-east-1".to_owned(),
             calls: 1_000_000,
             is_sampled: false,
             regions: vec!["eu-west-1".to_owned(), "ap-southeast-1".to_owned()],

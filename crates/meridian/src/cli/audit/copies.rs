@@ -3,7 +3,7 @@
 use super::verify;
 use crate::output::{self, Fit};
 use kms_audit::{Check, CheckedCopy, Ending, Filter, FolderKey, GapCause};
-use kms_client::text::time;
+use kms_client::text::{counted, time};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -59,7 +59,7 @@ fn row(copy: &CheckedCopy) -> Vec<String> {
         (0, Ending::Present) => "copy of the present log".to_owned(),
         (0, Ending::Declared(_)) => "former log, no findings".to_owned(),
         (0, _) => "no findings".to_owned(),
-        (count, _) => format!("{count} findings"),
+        (count, _) => counted(count, "finding"),
     };
     let signed = copy.signed_to.map_or_else(|| "-".to_owned(), |sequence| sequence.to_string());
     vec![name(copy), copy.first.to_string(), copy.last.to_string(), signed, result]

@@ -7,7 +7,7 @@ use crate::output;
 use clap::{ArgGroup, Args, value_parser};
 use futures::FutureExt as _;
 use kms_audit::Retention;
-use kms_mirror::{OldPieces, Options};
+use kms_mirror::{OldSegments, Options};
 use kms_node::config::{KEEP_BYTES, KEEP_DAYS};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(super) struct MirrorArgs {
     /// --to is another name of this option.
     #[arg(long = "out", alias = "to", value_name = "DIR")]
     to: Option<PathBuf>,
-    /// Time for which a closed piece stays a plain file, so that a shipper can finish it. It is compressed earlier if plain
+    /// Time for which a closed segment stays a plain file, so that a shipper can finish it. It is compressed earlier if plain
     /// files take a quarter of the volume, or half of --keep-bytes.
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = time::positive)]
     compress_after: Duration,
@@ -59,9 +59,9 @@ pub(super) fn run(cluster: &ClusterArgs, args: MirrorArgs) -> anyhow::Result<()>
         to,
         compress_after: args.compress_after,
         skips_damage: args.skip_damage,
-        old_pieces: args
+        old_segments: args
             .archive_to
-            .map_or(if args.expire { OldPieces::Expire } else { OldPieces::Stay }, OldPieces::MoveTo),
+            .map_or(if args.expire { OldSegments::Expire } else { OldSegments::Stay }, OldSegments::MoveTo),
         retention: Retention { keep_bytes: args.keep_bytes, keep_days: args.keep_days },
     };
     runtime()?.block_on(async { mirror(cluster, options, output::note, signals::listen()?.shutdown).await })
@@ -94,7 +94,7 @@ impl DevelopmentMirror {
                 to,
                 compress_after: Duration::from_secs(60),
                 skips_damage: true,
-                old_pieces: OldPieces::Expire,
+                old_segments: OldSegments::Expire,
                 retention: Retention { keep_bytes: Some(kms_dev::AUDIT_KEEP_BYTES), keep_days: None },
             };
             // Faults are the purpose of such a cluster, so the mirror does not comment on them.

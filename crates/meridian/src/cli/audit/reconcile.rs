@@ -7,6 +7,7 @@ use crate::exit::Failure;
 use crate::output::{self, Format};
 use kms_audit::{Check, Filter, by_time};
 use kms_client::audit::{Opened, Sources};
+use kms_client::text::counted;
 use kms_types::{KeyId, KeyRef, RegionName};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -72,7 +73,7 @@ pub(super) fn run(mut opened: Opened<Check>, end_progress: impl FnOnce(), asked:
     }
 
     if findings > 0 {
-        return Err(Failure::failed(format!("the audit logs have {findings} findings")).into());
+        return Err(Failure::failed(format!("the audit logs have {}", counted(findings, "finding"))).into());
     }
     verify::outcome(&opened, &result.reports)?;
     Ok(omissions.outcome()?)

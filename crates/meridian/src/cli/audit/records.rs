@@ -57,12 +57,18 @@ impl FilterArgs {
     /// Parses the options.
     pub(super) fn filter(&self) -> anyhow::Result<Filter> {
         let now = now();
+        let from = self.from.map(|from| from.start(now));
+        let to = self.to.map(|to| to.end(now));
+        if from.zip(to).is_some_and(|(from, to)| from > to) {
+            return Err(crate::exit::Failure::usage("--from is after --to").into());
+        }
+
         Ok(Filter {
             key: key_of(self.key.as_deref())?,
             principal: self.principal.clone(),
             operation: self.operation.clone(),
-            from: self.from.map(|from| from.start(now)),
-            to: self.to.map(|to| to.end(now)),
+            from,
+            to,
             outcome: self.outcome.as_deref().map(WantedOutcome::parse),
             request_id: self.request_id.clone(),
             only_failovers: self.failover,

@@ -47,7 +47,8 @@ fn check(directory: &Path, cluster_id: &ClusterId) -> anyhow::Result<()> {
 
     let tree: Arc<dyn Tree> = Arc::new(DiskVolume::new(directory.to_owned()));
     let folders = Folder::find(&tree, directory, Some(cluster_id)).context(unreadable)?;
-    let has_records = |folder: &Folder| folder.files.log().cluster() == cluster_id && !folder.files.pieces().is_empty();
+    let has_records =
+        |folder: &Folder| folder.files.log().cluster() == cluster_id && !folder.files.segments().is_empty();
     ensure!(folders.iter().any(has_records), "it has no records of the cluster {cluster_id}");
 
     for folder in &folders {

@@ -5,9 +5,9 @@ use crate::cli::time::{Point, now};
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
 use clap::Args;
-use kms_audit::{Check, CheckedCopy, Days, Piece, Report, UnreadDays};
+use kms_audit::{Check, CheckedCopy, Days, Report, Segment, UnreadDays};
 use kms_client::audit::{Opened, Sources};
-use kms_client::text::time;
+use kms_client::text::{counted, time};
 use kms_types::RegionName;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -44,22 +44,22 @@ pub(super) fn run(mut opened: Opened<Check>, end_progress: impl FnOnce(), format
     }
     match count_findings(check, &reports) {
         0 => Ok(outcome(&opened, &reports)?),
-        count => Err(Failure::failed(format!("the audit log has {count} findings")).into()),
+        count => Err(Failure::failed(format!("the audit log has {}", counted(count, "finding"))).into()),
     }
 }
 
 /// Lists some files of one Region's log in one directory for verification.
 ///
 /// # Errors
-/// Fails if the files do not have the names of such pieces, or if the cluster is unknown.
+/// Fails if the files do not have the names of such segments, or if the cluster is unknown.
 pub(super) fn of_files(files: &[PathBuf], sources: &Sources) -> Result<Opened<Check>, Failure> {
     let mut places = BTreeSet::new();
-    let mut pieces = BTreeSet::new();
+    let mut segments = BTreeSet::new();
     for file in files {
         if !file.is_file() {
             return Err(Failure::unavailable(format!("{} is no file", file.display())));
         }
-        let Some((region, piece)) = file.file_name().and_then(|name| name.to_str()).and_then(Piece::of_file) else {
+        let Some((region, segment)) = file.file_name().and_then(|name| name.to_str()).and_then(Segment::of_file) else {
             return Err(Failure::usage(format!(
                 "{} is not named like an audit log: audit-REGION-DAY.jsonl",
                 file.display()
@@ -67,13 +67,13 @@ pub(super) fn of_files(files: &[PathBuf], sources: &Sources) -> Result<Opened<Ch
         };
         places
             .insert((file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")), region));
-        pieces.insert(piece);
+        segments.insert(segment);
     }
 
     let (Some((directory, region)), 1) = (places.first(), places.len()) else {
         return Err(Failure::usage("name files of one Region in one directory, or use --data-dir or --archive"));
     };
-    Ok(sources.check_pieces(directory, region, &Vec::from_iter(pieces))?)
+    Ok(sources.check_segments(directory, region, &Vec::from_iter(segments))?)
 }
 
 /// Returns the number of findings in the logs and their copies.
@@ -143,7 +143,7 @@ fn table(reports: &[Report], is_partial: bool) -> String {
 /// Sums a report up. A log is whole only if it was read from its first record, and nothing shows a loss.
 fn result(report: &Report, is_partial: bool) -> String {
     if !report.is_clean() {
-        return format!("{} findings", report.findings_total);
+        return counted(report.findings_total, "finding");
     }
     if report.ended_by.is_some() {
         return "former log, no findings".to_owned();
@@ -214,7 +214,7 @@ pub(super) fn unread_sentences(report: &Report) -> impl Iterator<Item = String> 
         let all = UnreadDays {
             days: (first.days.0, last.days.1),
             records: (first.records.0, last.records.1),
-            pieces_found: run.iter().map(|unread| unread.pieces_found).sum(),
+            segments_found: run.iter().map(|unread| unread.segments_found).sum(),
             ..last.clone()
         };
         Some(format!("{all}; the Region signed that on {}", time(last.time.millis())))
@@ -242,7 +242,7 @@ pub(super) fn as_json(report: &Report) -> Value {
             "time_ms": unread.time.millis(),
             "directory": unread.place,
             "expired": unread.place.is_empty(),
-            "pieces_found": unread.pieces_found,
+            "pieces_found": unread.segments_found,
             "first_day": unread.days.0.to_string(),
             "last_day": unread.days.1.to_string(),
             "first_sequence": unread.records.0,
@@ -255,7 +255,7 @@ pub(super) fn as_json(report: &Report) -> Value {
         "findings_total": report.findings_total,
         "findings": report.findings.iter().map(|finding| json!({
             "day": finding.day().map(|day| day.to_string()),
-            "piece_offset": finding.piece.map(|piece| piece.start),
+            "piece_offset": finding.segment.map(|segment| segment.start),
             "line": finding.line,
             "sequence": finding.sequence,
             "text": finding.to_string(),

@@ -88,7 +88,7 @@ pub(in crate::cli) async fn warn_of_unrecorded(client: &Client) {
                 output::note(format_args!(
                     "meridian: warning: the cluster has no record of the certificate of a former node of {region}. Unless \
                      `meridian operator list` shows it as revoked, it is still valid. Revoke its node.pem with `meridian \
-                     certificates revoke FILE`, or else replace the authority."
+                     certificates revoke FILE`, or else replace the CA."
                 ));
             }
         }

@@ -1,4 +1,4 @@
-//! `meridian certificates replace-authority`: replaces the cluster's authority in four steps (ADR 31).
+//! `meridian certificates replace-authority`: replaces the cluster's CA in four steps (ADR 31).
 //!
 //! The command changes files only. Each run completes the files of the present step, asks the Regions whether that step
 //! is done, and begins the next one if it is.
@@ -25,9 +25,9 @@ use survey::Survey;
 const SURVEY_PAUSE: Duration = Duration::from_millis(200);
 /// Most obstacles that are printed.
 const OBSTACLES_SHOWN: usize = 20;
-const NONE_IN_PROGRESS: &str = "No replacement of the authority is in progress; --begin begins one.";
+const NONE_IN_PROGRESS: &str = "No replacement of the CA is in progress; --begin begins one.";
 
-/// Replace the cluster's authority and all certificates, one step with each run.
+/// Replace the cluster's CA and all certificates, one step with each run.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -35,19 +35,19 @@ Examples:
   meridian certificates replace-authority prod --wait 1m     after each step that it has named
 
 Steps:
-  1. Every Region trusts both authorities.
+  1. Every Region trusts both CAs.
   2. Applications trust both, and operators and principals get new certificates.
   3. Every Region gets a new certificate.
-  4. Every Region drops the former authority, and ends the connections that depend on it.
+  4. Every Region drops the former CA, and ends the connections that depend on it.
 
-The command writes the files of a step into DIR, and says where to copy them. It exits with code 1 while
-the Regions report that the step is not done. It can be interrupted and repeated, and needs neither
-the former key nor a majority.")]
+The command writes the files of a step into DIR, and says where to copy them. It exits with code 1
+while the Regions report that the step is not done. It can be interrupted and repeated, and needs
+neither the former key nor a majority.")]
 pub(super) struct ReplacementArgs {
     /// Directory that `meridian init` wrote.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Begin a replacement, unless one is in progress. The new authority is the one in DIR/ca/next, or a new one.
+    /// Begin a replacement, unless one is in progress. The new CA is the one in DIR/ca/next, or a new one.
     #[arg(long)]
     begin: bool,
     /// Wait this long for the present step to be done, such as 30s or 2m.
@@ -59,7 +59,7 @@ pub(super) struct ReplacementArgs {
     /// Do not wait for operators and principals. They are locked out until they get new certificates.
     #[arg(long)]
     lock_out: bool,
-    /// Confirm that all applications trust the new authority, which Regions cannot see.
+    /// Confirm that all applications trust the new CA, which Regions cannot see.
     #[arg(long)]
     yes: bool,
 }
@@ -86,10 +86,10 @@ impl Step {
         let to_regions = "to each Region's machine, and reload its node.";
         let text = match self {
             Self::TrustBoth => {
-                format!("every Region trusts both authorities.\n  Copy {dir}/REGION/ca.pem {to_regions}")
+                format!("every Region trusts both CAs.\n  Copy {dir}/REGION/ca.pem {to_regions}")
             }
             Self::Clients => format!(
-                "clients trust both authorities, and get new certificates.\n  \
+                "clients trust both CAs, and get new certificates.\n  \
                  - Copy the new key {dir}/ca/ca-key.pem to offline storage. Steps 2 and 3 need it here too.\n  \
                  - Give {dir}/ca/ca.pem to every application and proxy as its CA bundle.\n  \
                  - Repeat `meridian operator create` for each operator, and replace copies of {dir}/operator*.pem.\n  \
@@ -100,7 +100,7 @@ impl Step {
                 format!("every Region gets a new certificate.\n  Copy {dir}/REGION/node*.pem {to_regions}")
             }
             Self::DropFormer => {
-                format!("every Region drops the former authority.\n  Copy {dir}/REGION/ca.pem {to_regions}")
+                format!("every Region drops the former CA.\n  Copy {dir}/REGION/ca.pem {to_regions}")
             }
         };
         format!("Step {} of 4: {text}\nThen run `meridian certificates replace-authority {dir}`.", self as u8)
@@ -125,7 +125,7 @@ pub(super) fn run(args: &ReplacementArgs) -> anyhow::Result<()> {
     let mut survey = take_survey()?;
 
     // The Regions can be past the directory's step only if it is a copy from during a replacement that has ended since.
-    // Continuing that one would report a new authority, and keep the present key.
+    // Continuing that one would report a new CA, and keep the present key.
     let is_past = |new: &[_]| survey.waiting_regions(Step::DropFormer, new).is_empty();
     if present.is_some_and(|step| step < Step::DropFormer) && is_past(&directory.new_authority()?.der) {
         directory.write_own(Step::DropFormer)?;
@@ -159,14 +159,14 @@ pub(super) fn run(args: &ReplacementArgs) -> anyhow::Result<()> {
     }
     if let Some(next) = step.next() {
         if next == Step::Regions {
-            confirm(&format!("Do all applications and proxies trust both authorities in {dir}/ca/ca.pem?"), args.yes)?;
+            confirm(&format!("Do all applications and proxies trust both CAs in {dir}/ca/ca.pem?"), args.yes)?;
         }
         directory.set_step(next)?;
         return enter(&directory, next, &survey, args);
     }
     directory.finish()?;
     output::line(format_args!(
-        "The authority is replaced.\n  \
+        "The CA is replaced.\n  \
          - Give {dir}/ca/ca.pem to every application, proxy, operator and principal, so that they drop the former one.\n  \
          - Move {dir}/ca/ca-key.pem and {dir}/REGION/node-key.pem offline.\n  \
          - Destroy the former key: {dir}/ca/former-ca-key.pem, and its copies."
@@ -208,11 +208,9 @@ fn not_done(step: Step, mut obstacles: Vec<String>) -> Failure {
     ))
 }
 
-/// Warns if nodes' certificates that are issued now come from an authority that clients may not trust yet.
+/// Warns if nodes' certificates that are issued now come from a CA that clients may not trust yet.
 pub(super) fn warn_of_early_certificates(directory: &Path) {
     if Directory::open(directory).and_then(|directory| directory.step()).is_ok_and(|step| step == Some(Step::Clients)) {
-        output::note(
-            "meridian: warning: these certificates are from the new authority, which clients may not trust yet",
-        );
+        output::note("meridian: warning: these certificates are from the new CA, which clients may not trust yet");
     }
 }

@@ -45,7 +45,7 @@ fn identify(argument: &str, cluster_id: &ClusterId) -> anyhow::Result<Certificat
 
     if is_ambiguous(&id) && of_any_issuer.is_none() {
         let text = format!(
-            "another authority may have issued the serial number {id} too. Give the certificate's file, or write \
+            "another CA may have issued the serial number {id} too. Give the certificate's file, or write \
              {id}{ANY_ISSUER} to revoke every certificate with that number"
         );
         return Err(ClientError::new(ErrorKind::InvalidArgument, text).into());

@@ -140,7 +140,7 @@ fn a_renewal_that_would_not_verify_changes_nothing() {
     let company = make("company", None, |_| {});
     let mismatch = Made { pem: company.pem.clone(), ..make("company", None, |_| {}) };
     for (authority, expected) in [
-        (&company, "was not issued by the authority (verified with"),
+        (&company, "was not issued by the CA (verified with"),
         (&mismatch, "none of its certificates belongs to the private key"),
         (&make("former", None, expired), "its certificate has expired"),
         (&node(&company, |_| {}), "it needs CA:true"),

@@ -74,7 +74,7 @@ fn print_uses(mut uses: Section) {
 
     print_table(uses);
     if hidden > 0 {
-        output::line(format_args!("{hidden} more uses are in the report (--report).\n"));
+        output::line(format_args!("{hidden} more uses of keys are in the report (--report).\n"));
     }
 }
 

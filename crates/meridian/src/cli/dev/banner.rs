@@ -39,11 +39,11 @@ pub(super) fn print(
         cluster.cluster_id,
         cluster.data_dir.display()
     ));
-    output::line(format_args!("All Regions  {}\n", cluster.front_door));
+    output::line(format_args!("All Regions  {}\n", cluster.shared_endpoint));
     output::line(output::table(&["REGION", "KMS API", "GRPC", "OPERATIONS"], rows));
     output::line(credentials(cluster)?);
     if cluster.has_tls() {
-        output::line(format_args!("Authority    {}", cluster.ca.display()));
+        output::line(format_args!("CA           {}", cluster.ca.display()));
     }
     if let Some(seed) = seed.filter(|_| running.is_seeded) {
         print_keys(seed, &regions);

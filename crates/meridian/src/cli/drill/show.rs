@@ -69,13 +69,13 @@ fn print_promises(report: &Report) {
     let width = if report.not_tried.is_empty() { 6 } else { 9 };
     let all = report.promises.iter().chain(&report.not_tried);
     for promise in all.filter(|promise| output::is_wide() || !promise.kept) {
-        let word = if promise.is_broken() { "BROKEN" } else { promise.word() };
+        let word = if promise.is_broken() { "FAILED" } else { promise.word() };
         output::line(format_args!("{word:<width$}  {}. {}", promise.promise, promise.finding));
     }
 
     if !output::is_wide() {
-        let kept = counted(report.promises.iter().filter(|promise| promise.kept).count(), "promise");
-        output::line(format_args!("The cluster kept {kept}; --wide lists them."));
+        let kept = counted(report.promises.iter().filter(|promise| promise.kept).count(), "check");
+        output::line(format_args!("The cluster passed {kept}; --wide lists them."));
     }
 }
 

@@ -60,9 +60,9 @@ pub(super) fn run(
         }));
     }
     let result = match (summary.passed, summary.not_tried.len()) {
-        (false, _) => "found a broken promise".to_owned(),
-        (true, 0) => "kept every promise".to_owned(),
-        (true, untried) => format!("kept the promises that it tried, and did not try {}", counted(untried, "promise")),
+        (false, _) => "failed a check".to_owned(),
+        (true, 0) => "passed every check".to_owned(),
+        (true, untried) => format!("passed the checks that it tried, and did not try {}", counted(untried, "check")),
     };
     output::line(format_args!("The files are unchanged. The drill {} {result}.", summary.drill));
     if let stopped @ 1.. = summary.stopped_applications() {

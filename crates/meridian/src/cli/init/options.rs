@@ -12,7 +12,7 @@ use std::path::PathBuf;
 /// The options that name members.
 #[derive(Debug, Args)]
 pub(super) struct MemberArgs {
-    /// A Region and the host under which the others reach it; repeat per Region. The first one founds the cluster. PORT
+    /// A Region and the host under which the others reach it; repeat per Region. The first one bootstraps the cluster. PORT
     /// takes the place of --grpc-port.
     #[arg(long = "region", value_name = "REGION=HOST[:PORT]", required = true, value_parser = place)]
     regions: Vec<Place>,
@@ -56,7 +56,7 @@ pub(super) struct SettingsArgs {
     /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
     #[arg(long, conflicts_with = "systemd")]
     containers: bool,
-    /// Write for Regions that Pacemaker moves between machines with a replicated volume (docs/standby.md). Each host must
+    /// Write for Regions that Pacemaker moves between machines with a replicated volume (examples/standby.md). Each host must
     /// be the IP address that moves with its Region.
     #[arg(long, requires = "systemd", conflicts_with = "backup_directory")]
     standby: bool,

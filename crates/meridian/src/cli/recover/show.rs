@@ -34,7 +34,7 @@ pub(super) fn plan(plan: &Plan) {
     let refilled = plan.refilled.join(", ");
     if !refilled.is_empty() {
         output::line(format_args!(
-            "  The stores of {refilled} are empty or in doubt. If their latest data still exists, for example on a\n  \
+            "  The stores of {refilled} are empty, or may be rolled back. If their latest data still exists, for example on a\n  \
              volume that is not mounted, start them with it instead. Afterwards that data must not be used again."
         ));
     }

@@ -14,7 +14,7 @@ use kms_node::config::Peer;
 /// Add a Region to the cluster.
 ///
 /// On real machines this writes the Region's directory beside the cluster file, prints what to copy and start, and waits
-/// until the node has caught up and votes. It needs the key of the cluster's authority in `ca`. A development cluster
+/// until the node has caught up and votes. It needs the key of the cluster's CA in `ca`. A development cluster
 /// starts the node itself. The node gets the settings of the running Regions. Repeating the command continues where it
 /// was interrupted; until the node has run, it may name another host.
 #[derive(Debug, Args)]

@@ -11,22 +11,22 @@ use kms_proto::cluster::v1::{HeldDate, ListHeldDatesRequest, ResolveHeldDatesReq
 use kms_types::RegionName;
 use serde_json::json;
 
-/// Most dates that a Region accepts in one call.
+/// Most deletions and expiries that a Region accepts in one call.
 const DATES_PER_CALL: usize = 100;
 
-/// Show, apply or discard the deletion and expiry dates from a copy of a Region's data directory.
+/// Show, apply or discard the scheduled deletions and expiries that a Region has suspended.
 ///
-/// A deletion may have been cancelled after the copy was made, and material may have been imported again with a later
-/// expiry. The Region therefore destroys nothing by these dates. The keys stay pending deletion, and expired material
-/// is unusable, until their owners or this command decide.
+/// A Region suspends them after a restore, or when it starts from a copy of its data directory. A deletion may have been
+/// cancelled since, and material may have been imported again with a later expiry. The keys stay pending deletion, and
+/// expired material is unusable, until their owners or this command decide.
 #[derive(Debug, Args)]
 pub(super) struct HeldDatesArgs {
     /// Region.
     region: String,
-    /// Only the dates of this key; may be repeated.
+    /// Only those of this key; may be repeated.
     #[arg(long = "key", value_name = "KEY-ID")]
     keys: Vec<String>,
-    /// Let the dates take effect, at once if they have passed. Use it if the directory was only moved.
+    /// Let the deletions and expiries take effect, at once if they are due. Use it if the directory was only moved.
     #[arg(long)]
     apply: bool,
     /// Cancel the deletions, which leaves the keys disabled, and let the material never expire.
@@ -42,14 +42,14 @@ pub(super) async fn run(client: &Client, args: &HeldDatesArgs, format: Format) -
     let mut dates = list(client, &region).await?;
     dates.retain(|date| args.keys.is_empty() || args.keys.contains(&date.key_id));
     if let Some(key) = args.keys.iter().find(|key| !dates.iter().any(|date| date.key_id == **key)) {
-        return Err(Failure::failed(format!("{region} holds no date of a key with the ID {key}")).into());
+        return Err(Failure::failed(format!("{region} has suspended no deletion or expiry of the key {key}")).into());
     }
     print(&region, &dates, format)?;
     if dates.is_empty() || !(args.apply || args.discard) {
         return Ok(());
     }
     let (question, done) = if args.apply {
-        ("Destroy these keys and this material on these dates, at once if they have passed?", "applied")
+        ("Destroy these keys and this material as scheduled, at once if that is due?", "applied")
     } else {
         ("Cancel these deletions, and let this material never expire?", "discarded")
     };
@@ -59,7 +59,7 @@ pub(super) async fn run(client: &Client, args: &HeldDatesArgs, format: Format) -
         let request = ResolveHeldDatesRequest { dates: some.to_vec(), apply: args.apply };
         client.change(&region, operator.resolve_held_dates(request)).await?;
     }
-    output::note(format_args!("{region} has {done} these dates."));
+    output::note(format_args!("{region} has {done} these deletions and expiries."));
     Ok(())
 }
 
@@ -78,7 +78,9 @@ fn print(region: &RegionName, dates: &[HeldDate], format: Format) -> anyhow::Res
             let one = |date: &HeldDate| json!({ "key_id": date.key_id, "material_id": material(date), "at": date.at_ms.map(time) });
             return output::json(&dates.iter().map(one).collect::<Vec<_>>());
         }
-        Format::Table if dates.is_empty() => output::line(format_args!("{region} holds no dates.")),
+        Format::Table if dates.is_empty() => {
+            output::line(format_args!("{region} has suspended no deletion or expiry."))
+        }
         Format::Table => {
             let rows = dates.iter().map(|date| {
                 let event =

@@ -57,7 +57,7 @@ struct NodeArgs {
     /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
     #[arg(long, conflicts_with = "systemd")]
     containers: bool,
-    /// Write for a Region that Pacemaker moves between machines (docs/standby.md). The host must be its IP address.
+    /// Write for a Region that Pacemaker moves between machines (examples/standby.md). The host must be its IP address.
     #[arg(long, requires = "systemd")]
     standby: bool,
 }

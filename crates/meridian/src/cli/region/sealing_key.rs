@@ -4,7 +4,7 @@
 use crate::cli::confirm::confirm;
 use crate::output::{self, Format};
 use kms_client::Client;
-use kms_client::text::time;
+use kms_client::text::{counted, time};
 use kms_client::trust::{self, Finding};
 use kms_types::RegionName;
 
@@ -60,7 +60,8 @@ pub(super) async fn trust(
     output::line(format_args!("{region} {effect}."));
     if let count @ 1.. = trusted.keys_without_copy_count {
         output::line(format_args!(
-            "{count} keys lack material until you restore it from a backup with `meridian restore`."
+            "Material of {} is missing until you restore it from a backup with `meridian restore`.",
+            counted(count, "key")
         ));
     }
     Ok(())

@@ -11,10 +11,10 @@ use kms_proto::cluster::v1::{ListSetAsideRequest, ResolveSetAsideRequest, SetAsi
 use kms_types::RegionName;
 use serde_json::json;
 
-/// Show, restore or destroy the multi-Region keys that a Region has set aside.
+/// Show, restore or destroy the multi-Region keys that a Region has quarantined.
 ///
-/// A Region sets a key aside when the control log no longer names it for the key, and no caller has deleted the key there:
-/// after a removal that did not finish, or after most Regions were restored from older copies. The key is unusable, and
+/// A Region quarantines a key when the control log no longer names it for the key, and no caller has deleted the key there:
+/// after a removal that did not finish, or after most Regions were rolled back. The key is unusable, and
 /// is destroyed after seven days.
 #[derive(Debug, Args)]
 pub(super) struct SetAsideArgs {
@@ -39,7 +39,7 @@ pub(super) async fn run(client: &Client, args: &SetAsideArgs, format: Format) ->
     let mut keys = list(client, &region).await?;
     keys.retain(|key| args.keys.is_empty() || args.keys.contains(&key.key_id));
     if let Some(unknown) = args.keys.iter().find(|asked| !keys.iter().any(|key| key.key_id == **asked)) {
-        return Err(Failure::failed(format!("{region} has not set aside a key with the ID {unknown}")).into());
+        return Err(Failure::failed(format!("{region} has quarantined no key with the ID {unknown}")).into());
     }
     print(&region, &keys, format)?;
     if keys.is_empty() || !(args.bring_back || args.destroy) {
@@ -78,7 +78,7 @@ fn print(region: &RegionName, keys: &[SetAsideKey], format: Format) -> anyhow::R
             let one = |key: &SetAsideKey| json!({ "key_id": key.key_id, "destroyed_at": time(key.until_ms) });
             return output::json(&keys.iter().map(one).collect::<Vec<_>>());
         }
-        Format::Table if keys.is_empty() => output::line(format_args!("{region} has set no key aside.")),
+        Format::Table if keys.is_empty() => output::line(format_args!("{region} has quarantined no key.")),
         Format::Table => {
             let rows = keys.iter().map(|key| vec![key.key_id.clone(), time(key.until_ms)]);
             output::line(output::table(&["KEY", "DESTROYED AT"], rows));

@@ -2,7 +2,7 @@
 
 use crate::output::{self, Format};
 use kms_client::restore::{Findings, FolderFacts, Names, Plan};
-use kms_client::text::time;
+use kms_client::text::{counted, time};
 use kms_proto::cluster::v1::ItemFate;
 use kms_types::Timestamp;
 use serde_json::{Value, json};
@@ -47,7 +47,7 @@ pub(super) fn print(plan: &Plan, done: Option<&Findings>, format: Format) -> any
         output::line(format_args!("  {} {text}: {}.", names.len(), named(&names, CHECKED_MAX)));
     }
     if !done && plan.options.new_cluster {
-        output::line("If the cluster has kept its authority, repeat later revocations of operators and certificates.");
+        output::line("If the cluster has kept its CA, repeat later revocations of operators and certificates.");
         output::line(
             "No backup has the principals file. If it comes from `meridian init`, withdraw again the secrets that you had changed.",
         );
@@ -118,7 +118,7 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
     add(
         &found.scheduled,
         NAMED_MAX,
-        "keys are pending deletion; their dates are held, see `meridian region held-dates`",
+        "keys are pending deletion; their deletions are suspended, see `meridian region held-dates`",
     );
     add(
         &found.lacking_material,
@@ -169,8 +169,8 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
     lines.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")));
     if found.grants_left_out > 0 {
         lines.push(format!(
-            "{} grants are skipped: their grantee no longer is the same user or role",
-            found.grants_left_out
+            "{} skipped: the grantee no longer is the same user or role",
+            counted(found.grants_left_out, "grant")
         ));
     }
     lines.extend(

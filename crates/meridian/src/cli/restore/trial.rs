@@ -15,7 +15,7 @@ use kms_proto::cluster::v1::ItemFate;
 use kms_types::{ClusterId, RegionName};
 use serde::Serialize;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio_util::sync::CancellationToken;
 
 /// Most failures that the text names for one Region; JSON has all.
@@ -54,7 +54,7 @@ pub(super) fn run(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Resu
     let interrupted = runtime.block_on(async { signals::listen() })?.shutdown;
     let is_wanted = |region: &RegionName| args.to.as_ref().is_none_or(|to| to == region.as_str());
 
-    let mut tested = Vec::new();
+    let (mut tested, mut members) = (Vec::new(), BTreeSet::new());
     let mut test = |cluster_id: &ClusterId, region: &RegionName, input: Input, source_cluster| {
         let options = Options { new_cluster: true, source_cluster, ..Options::default() };
         let outcome = runtime.block_on(test_region(cluster_id, region, input, options, identity, &interrupted))?;
@@ -67,6 +67,10 @@ pub(super) fn run(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Resu
     if args.file.is_dir() {
         for files in regions_in(&args.file)?.iter().filter(|files| is_wanted(&files.region)) {
             let folder = read_folder(files, identity, false)?;
+            if let Some(newest) = folder.backups.last() {
+                members.extend(newest.signed.header.regions.iter().map(ToString::to_string));
+            }
+
             // After a total loss, a folder has the files of the lost cluster and of its successor.
             let clusters = match args.source_cluster {
                 Some(named) => vec![Some(named)],
@@ -82,6 +86,7 @@ pub(super) fn run(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Resu
     } else {
         let backup = read_file(&args.file, identity)?;
         let (cluster_id, region) = (backup.signed.header.cluster_id.clone(), backup.signed.header.region.clone());
+        members.extend(backup.signed.header.regions.iter().map(ToString::to_string));
         if is_wanted(&region) {
             test(&cluster_id, &region, Input::File(Box::new(backup)), args.source_cluster)?;
         }
@@ -91,7 +96,8 @@ pub(super) fn run(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Resu
         let to = args.to.as_deref().unwrap_or("any Region");
         return Err(Failure::failed(format!("{} has no backup of {to}", args.file.display())).into());
     }
-    conclude(&tested, args.output)
+    members.retain(|member| tested.iter().all(|outcome| outcome.region != *member));
+    conclude(&tested, &members, args.output)
 }
 
 async fn test_region(
@@ -116,17 +122,22 @@ async fn test_region(
     outcome.unwrap_or_else(|| Err(Failure::failed("the restore test was interrupted; nothing is left of it").into()))
 }
 
-/// Prints the verdict, and fails unless everything has come back.
-fn conclude(tested: &[Tested], format: Format) -> anyhow::Result<()> {
+/// Prints the verdict, and fails unless everything has come back. `untested` has the other Regions of the cluster.
+fn conclude(tested: &[Tested], untested: &BTreeSet<String>, format: Format) -> anyhow::Result<()> {
     let damage: Vec<String> = tested.iter().flat_map(|region| region.damage.clone()).collect();
     let locked: Vec<String> = tested.iter().flat_map(|region| region.files_for_other_recipient.clone()).collect();
     let failures: usize = tested.iter().map(|region| region.failures.len()).sum();
     let has_passed = failures == 0 && damage.is_empty() && locked.is_empty();
 
     if format == Format::Json {
-        output::json(&json!({ "passed": has_passed, "regions": tested }))?;
-    } else if has_passed {
-        output::line("The restore test has passed. Its cluster is gone, and the backup is unchanged.");
+        output::json(&json!({ "passed": has_passed, "regions": tested, "regions_not_tested": untested }))?;
+    } else {
+        for region in untested {
+            output::line(format_args!("{region} is NOT tested. Run the test on its backup too."));
+        }
+        if has_passed {
+            output::line("The restore test has passed. Its cluster is gone, and the backup is unchanged.");
+        }
     }
 
     unreadable("the restore test has failed: ", &damage, &locked)?;

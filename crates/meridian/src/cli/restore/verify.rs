@@ -2,7 +2,7 @@
 
 use crate::output::{self, Format};
 use kms_backup::{Backup, Signed};
-use kms_client::text::time;
+use kms_client::text::{counted, time};
 use kms_core::recovery::backup::KeyBackup;
 use kms_types::Origin;
 use serde_json::json;
@@ -51,7 +51,7 @@ pub(super) fn print(backup: &Backup, is_partial: bool, format: Format) -> anyhow
         ("Materials", materials.to_string()),
         ("Aliases", aliases.to_string()),
         ("Grants", grants.to_string()),
-        ("Shared", format!("{users} users, {roles} roles, {rules} residency rules")),
+        ("Shared", [counted(users, "user"), counted(roles, "role"), counted(rules, "residency rule")].join(", ")),
     ];
     for (name, value) in facts {
         output::line(format_args!("{name:<12} {value}"));

@@ -62,7 +62,8 @@ fn every_value_for_a_time_is_a_duration_or_a_time() {
 #[test]
 fn a_duration_takes_every_unit_and_a_time_takes_every_form() {
     // One of these lengths is within the bounds of each option.
-    let lengths = [["1000ms", "1s"].as_slice(), &["86400000ms", "86400s", "1440m", "24h", "1d"]];
+    let lengths =
+        [["1000ms", "1s"].as_slice(), &["0ms", "500ms", "0s"], &["86400000ms", "86400s", "1440m", "24h", "1d"]];
     let mut checked = 0;
     for (place, argument) in values() {
         let accepts_all = |forms: &[&str]| forms.iter().all(|form| accepts(&argument, form));

@@ -229,7 +229,7 @@ fn an_expiry_that_0_2_has_presumed_holds_on_every_clock_and_for_the_next_copy() 
     record.materials[0].import.as_mut().unwrap().expiry = Some(kms_core::regional::Expiry::At(mark.at));
     for row in [
         RegionalChange::PutKey(record.clone().into()),
-        RegionalChange::PutHeldDate(record.dates().next().unwrap()),
+        RegionalChange::PutSuspension(record.dates().next().unwrap()),
         RegionalChange::PutStamps(key(), KeyStamps::since(Stamp::at(copied_at)).into()),
     ] {
         site.state.absorb(&row);

@@ -123,9 +123,9 @@ impl Inspector {
             if is_mergeable || header.is_none_or(|it| is_of_this_member(&source, it)) {
                 suspect()?;
             }
-            ledger.react_once(Reaction::HoldDates, generation, bytes, || {
+            ledger.react_once(Reaction::SuspendDestructions, generation, bytes, || {
                 tracing::warn!(%generation, is_mergeable, "the backup folder has changes that this store lacks");
-                self.hold_dates()
+                self.suspend_destructions()
             })?;
             if !self.has_applied(generation, bytes) {
                 let unmerged = if is_later { UnmergedFiles::Later } else { UnmergedFiles::OfEarlierStore };
@@ -210,13 +210,15 @@ impl Inspector {
         let is_absent = |id| !survey.0.iter().any(|it| it.file.generation.id == id);
         let has_dates = || self.folder.published.read(|regional, _| !regional.dates().is_empty());
         if self.folder.ledger().last_written()?.is_some_and(is_absent) && has_dates() {
-            tracing::warn!("the backup folder lacks this store's last files, so deletion and expiry dates are held");
-            self.hold_dates()?;
+            tracing::warn!(
+                "the backup folder lacks this store's last files, so scheduled deletions and expiries are suspended"
+            );
+            self.suspend_destructions()?;
         }
         Ok(())
     }
 
-    fn hold_dates(&self) -> anyhow::Result<()> {
+    fn suspend_destructions(&self) -> anyhow::Result<()> {
         self.leave_opening();
         Ok(self.runtime.block_on(self.source.service.hold_all_dates())?)
     }

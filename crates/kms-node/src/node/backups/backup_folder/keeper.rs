@@ -40,7 +40,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(16);
 /// Time between two checks for something that others wait for.
 const SHORT_PAUSE: Duration = Duration::from_millis(20);
 /// Longest wait until the control log has a new Region's own keys.
-const FOUNDING_WAIT: Duration = Duration::from_secs(5);
+const BOOTSTRAP_WAIT: Duration = Duration::from_secs(5);
 /// A file of changes that is larger than this and than its full backup is followed by a new full backup.
 const CHANGES_BYTES_MIN: u64 = 64 << 20;
 /// Most lacking generations that a header names. The next store waits again for any others.
@@ -127,14 +127,14 @@ impl Keeper {
     fn run(mut self) {
         let (source, started) = (Arc::clone(&self.source), Instant::now());
         while !source.registration.can_sign(&source.control) && !self.shutdown.is_cancelled() {
-            if source.control.status().is_unfounded {
-                self.folder.guard_founding(&self.files, &source.tls);
+            if source.control.status().is_unbootstrapped {
+                self.folder.guard_bootstrap(&self.files, &source.tls);
             }
             std::thread::sleep(SHORT_PAUSE.max(started.elapsed() / 200).min(PAUSE));
         }
         self.read_while_migrating();
         let registered = Instant::now();
-        while self.is_being_founded() && registered.elapsed() < FOUNDING_WAIT && !self.shutdown.is_cancelled() {
+        while self.is_being_bootstrapped() && registered.elapsed() < BOOTSTRAP_WAIT && !self.shutdown.is_cancelled() {
             std::thread::sleep(SHORT_PAUSE);
         }
         self.folder.update(|health| health.enter(Phase::Opening));
@@ -197,7 +197,7 @@ impl Keeper {
 
     /// Returns whether a Region without keys cannot restore itself yet. It needs its own sealing and signing keys in the
     /// control log.
-    fn is_being_founded(&self) -> bool {
+    fn is_being_bootstrapped(&self) -> bool {
         let service = &self.source.service;
         self.folder.config.self_restore
             && service.published().read(|regional, control| {

@@ -28,7 +28,7 @@ impl BackupFolder {
         let thread = std::thread::Builder::new().name("backup-survey".into()).spawn(read);
         let evidence = thread.map_err(anyhow::Error::from).and_then(|_| receiver.recv_timeout(self.deadline)?);
         evidence.unwrap_or_else(|error| {
-            tracing::warn!(%error, "the backup folder cannot be read, so the upgrade may not notice an older copy");
+            tracing::warn!(%error, "the backup folder cannot be read, so the upgrade may not notice a rolled-back store");
             None
         })
     }

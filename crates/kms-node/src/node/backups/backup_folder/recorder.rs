@@ -157,8 +157,8 @@ impl Records<'_> {
                 | RegionalChange::DeleteStamps(_)
                 | RegionalChange::DeleteRemoval(_)
                 | RegionalChange::PutUnstampedUntil(_)
-                | RegionalChange::PutHeldDate(_)
-                | RegionalChange::DeleteHeldDate(_)
+                | RegionalChange::PutSuspension(_)
+                | RegionalChange::DeleteSuspension(_)
                 | RegionalChange::PutUnreported(_)
                 | RegionalChange::DeleteUnreported(_) => {}
             }

@@ -241,7 +241,7 @@ impl Outcome {
             (self.aliases, "aliases restored"),
             (self.grants, "grants restored"),
             (self.removed, "aliases or grants removed"),
-            (self.held, "deletion dates held"),
+            (self.held, "scheduled deletions suspended"),
             (self.withdrawn, "revocations in the directory"),
         ];
         let counts: Vec<_> =

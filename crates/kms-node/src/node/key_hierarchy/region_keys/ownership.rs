@@ -111,7 +111,7 @@ pub(in crate::node) mod tests {
             cluster_id,
             node_id: u64::try_from(number).unwrap(),
             bootstrap: true,
-            founds_at_once: false,
+            bootstraps_at_once: false,
             data_dir: "",
             api_listen: local,
             api_url: None,

@@ -81,8 +81,8 @@ impl Directory {
         let present = Credentials::load(&self.cluster.tls)?;
         if let Some(region) = survey.trusting_more_than(&present.authority_chain) {
             return Err(Failure::failed(format!(
-                "{region} trusts an authority that is not in {}, and would lose it in step 1. If a replacement is in \
-                 progress in another copy of this directory, continue there. Otherwise add that authority to the file",
+                "{region} trusts a CA that is not in {}, and would lose it in step 1. If a replacement is in \
+                 progress in another copy of this directory, continue there. Otherwise add that CA to the file",
                 self.cluster.tls.ca.display()
             ))
             .into());
@@ -97,7 +97,7 @@ impl Directory {
         let new = self.new_authority()?.der;
         if chain::issuer(&present.chain, &new).is_some() || new.iter().any(|it| present.authority_chain.contains(it)) {
             return Err(Failure::failed(format!(
-                "{}/ca.pem has an authority that is trusted already, so the former certificates would stay valid",
+                "{}/ca.pem has a CA that is trusted already, so the former certificates would stay valid",
                 self.next.display()
             ))
             .into());
@@ -117,9 +117,9 @@ impl Directory {
 
         let file = self.cluster.tls.ca.display();
         if kept.is_empty() {
-            return Err(Failure::failed(format!("no Region reports an authority of {file}")).into());
+            return Err(Failure::failed(format!("no Region reports a CA of {file}")).into());
         }
-        output::note(format_args!("{file} had an authority that no Region trusts. It is removed from that file."));
+        output::note(format_args!("{file} had a CA that no Region trusts. It is removed from that file."));
         write(&self.cluster.tls.ca, &kept.concat())
     }
 
@@ -220,7 +220,7 @@ impl Directory {
         if Credentials::load(&files).and_then(|present| present.verify(None)).is_ok() {
             return Ok(());
         }
-        let needed = || format!("this step needs the new authority's key in {}", self.ca.join(CA_KEY).display());
+        let needed = || format!("this step needs the new CA's key in {}", self.ca.join(CA_KEY).display());
         let issued = issue(&Authority::open(&self.cluster.cluster_id, &self.ca).with_context(needed)?)?;
         issued.verify_with(&files.ca).with_context(needed)?;
         Ok(issued.replace(place, name)?)

@@ -131,13 +131,13 @@ impl Report {
             chain::issuer(chain, new).is_none() && chain::issuer(chain, &self.authorities).is_some()
         };
         if !includes(&self.authorities, new) {
-            Some("does not trust the new authority (ca.pem)")
+            Some("does not trust the new CA (ca.pem)")
         } else if step >= Step::Regions && is_former(&self.chain) {
             Some("has its former certificate (node.pem)")
         } else if step >= Step::Regions && is_former(&self.api_chain) {
             Some("serves the AWS KMS API with a former certificate (api.cert in node.toml)")
         } else if step == Step::DropFormer && !includes(new, &self.authorities) {
-            Some("still trusts the former authority (ca.pem)")
+            Some("still trusts the former CA (ca.pem)")
         } else {
             None
         }

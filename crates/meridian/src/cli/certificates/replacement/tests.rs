@@ -96,7 +96,7 @@ fn the_former_key_issues_nothing_and_a_revoked_principal_gets_nothing() {
     assert!(written.is_new("operator") && !written.is_new("principal-api-key"));
 
     std::fs::copy(written.path("ca/former-ca-key.pem"), written.path("ca/ca-key.pem")).unwrap();
-    assert!(written.write(Step::Regions).unwrap_err().contains("needs the new authority's key"));
+    assert!(written.write(Step::Regions).unwrap_err().contains("needs the new CA's key"));
     assert!(!written.is_new("us-east-1/node"));
 }
 
@@ -113,7 +113,7 @@ fn a_supplied_authority_is_used_unless_it_is_trusted_already() {
     assert!(refusal().contains("trusted already"));
     std::fs::write(next.join("ca.pem"), &supplied).unwrap();
     std::fs::write(written.path("us-east-1/ca.pem"), &both).unwrap();
-    assert!(refusal().contains("us-east-1 trusts an authority that is not in"));
+    assert!(refusal().contains("us-east-1 trusts a CA that is not in"));
     assert_eq!(written.1.step().unwrap(), None);
 
     std::fs::write(written.path("us-east-1/ca.pem"), &present).unwrap();

@@ -17,8 +17,8 @@ fn call(variant: u64, now: Instant) -> Work {
         call,
         signed: None,
         secret: Ok(None),
-        home: HOME,
-        home_name: RegionName::parse("us-east-1").unwrap(),
+        local: HOME,
+        local_name: RegionName::parse("us-east-1").unwrap(),
         deadline: now,
         is_check: false,
         was_missing: false.into(),
@@ -26,7 +26,7 @@ fn call(variant: u64, now: Instant) -> Work {
 }
 
 /// Answers all checks that are due. Returns the Region and the variant of each.
-fn answer(uses: &mut Uses, finding: &Finding, now: Instant) -> Vec<(usize, u64)> {
+fn answer(uses: &mut KeyUses, finding: &Finding, now: Instant) -> Vec<(usize, u64)> {
     let mut asked = Vec::new();
     while let Some((region, request)) = (0..uses.regions).find_map(|region| Some((region, uses.due(region, now)?))) {
         uses.checked(&request, region, Some(finding.clone()), now..now);
@@ -41,7 +41,7 @@ fn refusal() -> Finding {
 
 #[test]
 fn a_busy_use_has_one_sample_checked_in_a_period_and_the_samples_take_turns() {
-    let mut uses = Uses::new(2);
+    let mut uses = KeyUses::new(2);
     let start = Instant::now();
 
     let mut asked = Vec::new();
@@ -58,7 +58,7 @@ fn a_busy_use_has_one_sample_checked_in_a_period_and_the_samples_take_turns() {
 #[test]
 fn an_idle_use_gets_about_200_checks_a_day_with_any_number_of_regions() {
     for regions in [2, 3, 7] {
-        let mut uses = Uses::new(regions);
+        let mut uses = KeyUses::new(regions);
         let start = Instant::now();
         for variant in 0..16 {
             uses.record(&call(variant, start), true, start);
@@ -75,10 +75,10 @@ fn an_idle_use_gets_about_200_checks_a_day_with_any_number_of_regions() {
 }
 
 #[test]
-fn home_is_asked_only_while_another_region_serves_the_use() {
-    let mut uses = Uses::new(2);
+fn the_local_region_is_asked_only_while_another_region_serves_the_use() {
+    let mut uses = KeyUses::new(2);
     let mut now = Instant::now();
-    let mut is_home_asked = |finding: Finding| {
+    let mut is_local_asked = |finding: Finding| {
         now += PERIOD;
         uses.record(&call(0, now), true, now);
         uses.doubt(&call(0, now), now);
@@ -86,14 +86,14 @@ fn home_is_asked_only_while_another_region_serves_the_use() {
         asked.concat().contains(&(HOME, 0))
     };
 
-    // After the first refusal, home shows whether it has withdrawn the permission too.
+    // After the first refusal, the local Region shows whether it has withdrawn the permission too.
     let findings = [refusal(), refusal(), Finding::Serves, refusal(), refusal()];
-    assert_eq!(findings.map(&mut is_home_asked), [false, false, true, true, false]);
+    assert_eq!(findings.map(&mut is_local_asked), [false, false, true, true, false]);
 }
 
 #[test]
 fn a_repair_that_one_sample_shows_is_checked_for_all_that_stop() {
-    let mut uses = Uses::new(2);
+    let mut uses = KeyUses::new(2);
     let start = Instant::now();
     for variant in 0..3 {
         uses.record(&call(variant, start), true, start);

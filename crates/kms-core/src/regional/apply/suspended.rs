@@ -1,20 +1,20 @@
 //! Commands about held dates.
 
 use super::{Step, import, put};
-use crate::regional::{KeyDate, Lifecycle, RegionalChange, RegionalState, Resolution};
+use crate::regional::{Lifecycle, RegionalChange, RegionalState, Resolution, ScheduledDestruction};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl RegionalState {
-    pub(super) fn hold_dates(&self, dates: &[KeyDate]) -> Vec<RegionalChange> {
+    pub(super) fn suspend_destructions(&self, dates: &[ScheduledDestruction]) -> Vec<RegionalChange> {
         let new = dates.iter().filter(|date| self.has_date(date) && !self.is_held(date));
-        new.map(|date| RegionalChange::PutHeldDate(*date)).collect()
+        new.map(|date| RegionalChange::PutSuspension(*date)).collect()
     }
 
     /// Skips dates that are not held, so that an operator's decision never affects a later date.
-    pub(super) fn resolve_dates(&self, dates: &BTreeSet<KeyDate>, resolution: Resolution) -> Step {
+    pub(super) fn resolve_suspensions(&self, dates: &BTreeSet<ScheduledDestruction>, resolution: Resolution) -> Step {
         let held = dates.iter().filter(|date| self.is_held(date) && self.has_date(date));
         if resolution == Resolution::Apply {
-            return Ok(held.map(|date| RegionalChange::DeleteHeldDate(*date)).collect());
+            return Ok(held.map(|date| RegionalChange::DeleteSuspension(*date)).collect());
         }
         let mut records = BTreeMap::new();
         for date in held {
@@ -40,6 +40,6 @@ impl RegionalState {
                 ended.extend(self.holds_of(key_id));
             }
         }
-        ended.into_iter().map(|date: &KeyDate| RegionalChange::DeleteHeldDate(*date)).collect()
+        ended.into_iter().map(|date: &ScheduledDestruction| RegionalChange::DeleteSuspension(*date)).collect()
     }
 }

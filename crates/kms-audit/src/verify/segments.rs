@@ -1,11 +1,11 @@
-//! The work on single lines and pieces, which needs no other piece: hashes and summaries. Each piece gets a thread, so
+//! The work on single lines and segments, which needs no other segment: hashes and summaries. Each segment gets a thread, so
 //! that verification uses all cores.
 
 use crate::archive::have_same_records;
 use crate::chain::SealedLine;
 use crate::event::RawEvent;
 use crate::log_files::content::Content;
-use crate::log_files::{Line, LineKind, Lines, LogFiles, Piece};
+use crate::log_files::{Line, LineKind, Lines, LogFiles, Segment};
 use crate::summary::{Fingerprint, Stored, Summariser, Summary};
 use crate::{Chain, Day, LogName, RecordHash};
 use kms_types::RegionName;
@@ -17,7 +17,7 @@ use std::thread::{self, Scope};
 
 /// Lines that a thread hands over at once.
 const BATCH_LINES: usize = 1_024;
-/// Batches that wait for their turn. They hold a piece of the usual length, so that its thread need not wait.
+/// Batches that wait for their turn. They hold a segment of the usual length, so that its thread need not wait.
 const BATCHES_WAITING: usize = 64;
 
 /// The chain members of a line.
@@ -66,7 +66,7 @@ fn foreign(chain: &Chain, bytes: &[u8], sealed: &SealedLine<'_>) -> Option<Regio
     (log != *chain.log() && Chain::new(log).hash_of(sealed) == sealed.hash).then_some(region)
 }
 
-/// What a reader wants of each piece.
+/// What a reader wants of each segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
     /// Whether the summary is built again and compared.
@@ -75,47 +75,47 @@ pub(crate) struct Wanted {
     pub(crate) needs_line: fn(&[u8]) -> bool,
 }
 
-/// The next result of a piece's thread.
+/// The next result of a segment's thread.
 #[derive(Debug)]
 pub(super) enum Progress {
     /// Lines, with their bytes if the reader needs them.
     Lines(Vec<(Judged, Option<Box<[u8]>>)>),
-    /// The piece has ended. `Ok(false)` means that its summary is not that of its unaltered records.
+    /// The segment has ended. `Ok(false)` means that its summary is not that of its unaltered records.
     Ended(io::Result<bool>),
 }
 
-/// Calls `take` for each piece in order, with the results of its thread, until that fails.
+/// Calls `take` for each segment in order, with the results of its thread, until that fails.
 pub(super) fn read_in_parallel(
     files: &LogFiles,
     wanted: Wanted,
-    mut take: impl FnMut(Piece, Receiver<Progress>) -> io::Result<()>,
+    mut take: impl FnMut(Segment, Receiver<Progress>) -> io::Result<()>,
 ) -> io::Result<()> {
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     thread::scope(|scope| {
         let mut running = VecDeque::new();
-        for &piece in files.pieces() {
-            while running.len() >= cores.min(files.parallel_reads(piece))
+        for &segment in files.segments() {
+            while running.len() >= cores.min(files.parallel_reads(segment))
                 && let Some((earlier, results)) = running.pop_front()
             {
                 take(earlier, results)?;
             }
-            running.push_back((piece, start(scope, files, piece, wanted)?));
+            running.push_back((segment, start(scope, files, segment, wanted)?));
         }
-        running.into_iter().try_for_each(|(piece, results)| take(piece, results))
+        running.into_iter().try_for_each(|(segment, results)| take(segment, results))
     })
 }
 
 fn start<'scope>(
     scope: &'scope Scope<'scope, '_>,
     files: &'scope LogFiles,
-    piece: Piece,
+    segment: Segment,
     wanted: Wanted,
 ) -> io::Result<Receiver<Progress>> {
     let (sender, results) = sync_channel(BATCHES_WAITING);
-    // The pieces are opened in their order, because that is the order in which a running Region removes them.
-    let content = files.open(piece);
+    // The segments are opened in their order, because that is the order in which a running Region removes them.
+    let content = files.open(segment);
     thread::Builder::new().name("audit-verify".into()).spawn_scoped(scope, move || {
-        let ended = content.and_then(|content| read(files, piece, content, wanted, &sender));
+        let ended = content.and_then(|content| read(files, segment, content, wanted, &sender));
         // The reader has failed if it no longer listens.
         sender.send(Progress::Ended(ended)).unwrap_or_default();
     })?;
@@ -124,18 +124,18 @@ fn start<'scope>(
 
 fn read(
     files: &LogFiles,
-    piece: Piece,
+    segment: Segment,
     content: Content,
     wanted: Wanted,
     to: &SyncSender<Progress>,
 ) -> io::Result<bool> {
-    let stored = if wanted.checks_summaries { Summary::stored(files, piece, content.length()?)? } else { None };
+    let stored = if wanted.checks_summaries { Summary::stored(files, segment, content.length()?)? } else { None };
     let mut rebuilt = stored.map(|stored| Summariser::new(Fingerprint::default(), stored.version()));
     let chain = Chain::new(files.log().clone());
     let send =
         |batch| to.send(Progress::Lines(batch)).map_err(|_reader_gone| io::Error::from(io::ErrorKind::Interrupted));
 
-    let mut lines = Lines::new(content, piece.start);
+    let mut lines = Lines::new(content, segment.start);
     let mut batch = Vec::new();
     let ended = loop {
         let line = match lines.next_line() {
@@ -155,8 +155,8 @@ fn read(
     send(batch)?;
     ended?;
 
-    if !have_same_records(files, piece)? {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "another file of this piece has other records"));
+    if !have_same_records(files, segment)? {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "another file of this segment has other records"));
     }
 
     match stored.zip(rebuilt) {

@@ -10,8 +10,8 @@ use super::*;
 use crate::regional::grants;
 use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody, ResealMaterial};
 use kms_core::reconcile::{Place, Task};
+use kms_core::recovery::quarantine::{Obstacle, return_command, returns_automatically};
 use kms_core::recovery::restore::Answer;
-use kms_core::recovery::set_aside::{Obstacle, return_command, returns_automatically};
 use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, ScheduleDeletion, SetAlias};
 use kms_types::{AliasName, DayLength, ImportType, KeyState};
 
@@ -65,7 +65,7 @@ impl Site {
             };
             match self.log.next_task(&place) {
                 None => return false,
-                Some(Task::SetAside(_)) => return true,
+                Some(Task::Quarantine(_)) => return true,
                 Some(Task::Wait) => return false,
                 Some(Task::Submit(body) | Task::SubmitOnceCertain(body)) => edit(&mut self.state, body),
                 Some(Task::Propose(body)) => drop(self.log.does(&self.region, body)),

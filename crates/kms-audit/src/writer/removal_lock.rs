@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// Pause between two attempts to begin while another removal runs.
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Who removes pieces.
+/// Who removes segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Requester {
     /// It gives way to an operator, and tries again later.
@@ -19,7 +19,7 @@ pub(super) enum Requester {
 
 /// The removals of one log.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct RemovalLock {
     state: Mutex<State>,
     /// Held while a removal changes the log's own directory, and never while it waits for an archive.
     pub(super) own_directory: Mutex<()>,
@@ -40,18 +40,23 @@ struct Running {
     must_stop: AtomicBool,
 }
 
-/// The right to remove pieces, until this is dropped or [`Turn::continues`] returns `false`.
+/// The right to remove segments, until this is dropped or [`RemovalGuard::continues`] returns `false`.
 #[derive(Debug)]
-pub(super) struct Turn<'a> {
-    turns: &'a Turns,
+pub(super) struct RemovalGuard<'a> {
+    removal_lock: &'a RemovalLock,
     running: Arc<Running>,
     remover: Mutex<Remover>,
 }
 
-impl Turns {
+impl RemovalLock {
     /// Waits for a running removal to end, at most for `patience`. Takes over from one that has made no progress for that
     /// long, unless both have the same place.
-    pub(super) fn take(&self, requester: Requester, place: &str, patience: Duration) -> Result<Turn<'_>, ArchiveError> {
+    pub(super) fn take(
+        &self,
+        requester: Requester,
+        place: &str,
+        patience: Duration,
+    ) -> Result<RemovalGuard<'_>, ArchiveError> {
         let began = Instant::now();
         loop {
             let has_waited = began.elapsed() > patience;
@@ -75,12 +80,16 @@ impl Turns {
             let place = place.to_owned();
             let running = Arc::new(Running { requester, place, pulse: Pulse::default(), must_stop: false.into() });
             state.running = Some(Arc::clone(&running));
-            return Ok(Turn { turns: self, running, remover: Mutex::new(std::mem::take(&mut state.remover)) });
+            return Ok(RemovalGuard {
+                removal_lock: self,
+                running,
+                remover: Mutex::new(std::mem::take(&mut state.remover)),
+            });
         }
     }
 }
 
-impl Turn<'_> {
+impl RemovalGuard<'_> {
     /// Notes progress, and returns whether the removal may continue.
     pub(super) fn continues(&self) -> bool {
         self.running.pulse.beat();
@@ -92,9 +101,9 @@ impl Turn<'_> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for RemovalGuard<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.turns.state);
+        let mut state = lock(&self.removal_lock.state);
         if state.running.take_if(|running| Arc::ptr_eq(running, &self.running)).is_some() {
             state.remover = std::mem::take(&mut self.remover());
         }
@@ -111,26 +120,26 @@ mod tests {
     use std::assert_matches;
 
     #[test]
-    fn a_removal_that_hangs_loses_its_turn_to_one_with_another_place() {
-        let turns = Turns::default();
-        let hanging = turns.take(Requester::Operator, "/share", Duration::ZERO).unwrap();
-        assert_matches!(turns.take(Requester::Operator, "/share", Duration::ZERO), Err(ArchiveError::Stalled));
+    fn a_removal_that_hangs_loses_the_lock_to_one_with_another_place() {
+        let removal_lock = RemovalLock::default();
+        let hanging = removal_lock.take(Requester::Operator, "/share", Duration::ZERO).unwrap();
+        assert_matches!(removal_lock.take(Requester::Operator, "/share", Duration::ZERO), Err(ArchiveError::Stalled));
         assert!(hanging.continues());
 
-        let spare = turns.take(Requester::Operator, "/spare", Duration::ZERO).unwrap();
+        let spare = removal_lock.take(Requester::Operator, "/spare", Duration::ZERO).unwrap();
         assert!(!hanging.continues());
         drop(hanging);
-        assert_matches!(turns.take(Requester::Retention, "/spare", Duration::ZERO), Err(ArchiveError::Stalled));
+        assert_matches!(removal_lock.take(Requester::Retention, "/spare", Duration::ZERO), Err(ArchiveError::Stalled));
         assert!(spare.continues());
     }
 
     #[test]
     fn retention_gives_way_to_an_operator() {
-        let turns = Turns::default();
-        let round = turns.take(Requester::Retention, "/share", Duration::ZERO).unwrap();
+        let removal_lock = RemovalLock::default();
+        let round = removal_lock.take(Requester::Retention, "/share", Duration::ZERO).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(move || while round.continues() {});
-            assert!(turns.take(Requester::Operator, "/share", Duration::from_secs(60)).unwrap().continues());
+            assert!(removal_lock.take(Requester::Operator, "/share", Duration::from_secs(60)).unwrap().continues());
         });
     }
 }

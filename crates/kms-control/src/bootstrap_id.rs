@@ -1,8 +1,9 @@
-//! The ID of the founding to which this node's log belongs.
+//! The ID of the bootstrap to which this node's log belongs.
 //!
-//! Empty nodes can found a second cluster with the same name and certificates. Raft would take it for the same one, and let an
-//! election decide which log survives. So each founding draws an ID, every call names it, and a node refuses any other. A node
-//! with an empty log accepts all callers, and takes the ID of the first one that writes to its log.
+//! Empty nodes can bootstrap a second cluster with the same name and certificates. Raft would take it for the same one,
+//! and let an election decide which log survives. So each bootstrap draws an ID, every call names it, and a node
+//! refuses any other. A node with an empty log accepts all callers, and takes the ID of the first one that writes to
+//! its log.
 
 use crate::ControlError;
 use kms_proto::peer::v1::peer_client::PeerClient;
@@ -23,19 +24,19 @@ const EMPTY: &str = "empty";
 /// How long a refused Region is reported. Its probes come more often.
 const REPORTED_FOR: Duration = Duration::from_secs(10);
 
-/// A founding. One from before 0.4 has no ID.
+/// A bootstrap. One from before 0.4 has no ID.
 type Id = Option<u128>;
 
-/// This node's founding.
+/// This node's bootstrap.
 #[derive(Debug)]
-pub(crate) struct FoundingId {
+pub(crate) struct BootstrapId {
     store: Arc<dyn Store>,
     /// `None` while the log is empty.
     own: Mutex<Option<Id>>,
     refused: Mutex<BTreeMap<RegionName, Instant>>,
 }
 
-impl FoundingId {
+impl BootstrapId {
     pub(crate) fn open(store: &Arc<dyn Store>, is_log_empty: bool) -> Result<Self, ControlError> {
         let stored = store.get(Keyspace::Node, ROW)?.and_then(|row| row.try_into().ok()).map(u128::from_be_bytes);
         let own = Mutex::new((!is_log_empty).then_some(stored));
@@ -46,12 +47,12 @@ impl FoundingId {
         *self.own.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether this node has no founding yet.
+    /// Returns whether this node has no bootstrap yet.
     pub(crate) fn is_unset(&self) -> bool {
         self.own().is_none()
     }
 
-    /// Lets a client name this node's founding in its calls.
+    /// Lets a client name this node's bootstrap in its calls.
     pub(crate) fn introduce(&self, client: PeerClient) -> PeerClient {
         let value = match self.own() {
             None => Some(AsciiMetadataValue::from_static(EMPTY)),
@@ -60,7 +61,7 @@ impl FoundingId {
         value.into_iter().fold(client, |client, value| client.with_header(HEADER, value))
     }
 
-    /// Refuses a caller of another founding.
+    /// Refuses a caller of another bootstrap.
     pub(crate) fn check<T>(&self, region: &RegionName, request: &Request<T>) -> Result<(), Status> {
         let mut refused = self.refused.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_shared_by(request)? {
@@ -68,25 +69,25 @@ impl FoundingId {
             return Ok(());
         }
         if refused.insert(region.clone(), Instant::now()).is_none() {
-            tracing::error!(%region, "this Region belongs to another founding of the cluster, and is refused");
+            tracing::error!(%region, "this Region belongs to another bootstrap of the cluster, and is refused");
         }
-        Err(other_founding())
+        Err(other_bootstrap())
     }
 
-    /// Returns whether a caller belongs to this node's founding, or one of the two has none yet.
+    /// Returns whether a caller belongs to this node's bootstrap, or one of the two has none yet.
     pub(crate) fn is_shared_by<T>(&self, request: &Request<T>) -> Result<bool, Status> {
         Ok(self.own().zip(of_caller(request)?).is_none_or(|(own, other)| own == other))
     }
 
-    /// Takes the founding of a caller that is about to write to this node's log, unless the node has one.
+    /// Takes the bootstrap of a caller that is about to write to this node's log, unless the node has one.
     pub(crate) fn join<T>(&self, request: &Request<T>) -> Result<(), Status> {
         // A caller with an empty log is no leader and no candidate.
         let Some(other) = of_caller(request)? else { return Ok(()) };
         let own = self.take(other).map_err(|error| Status::unavailable(error.to_string()))?;
-        if own == other { Ok(()) } else { Err(other_founding()) }
+        if own == other { Ok(()) } else { Err(other_bootstrap()) }
     }
 
-    /// Takes a founding unless this node has one, and returns the one that it has then. The barrier of the first vote or entry
+    /// Takes a bootstrap unless this node has one, and returns the one that it has then. The barrier of the first vote or entry
     /// makes it durable.
     pub(crate) fn take(&self, id: Id) -> Result<Id, ControlError> {
         let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
@@ -108,18 +109,18 @@ impl FoundingId {
     }
 }
 
-/// Returns the caller's founding; `None` if its log is empty.
+/// Returns the caller's bootstrap; `None` if its log is empty.
 fn of_caller<T>(request: &Request<T>) -> Result<Option<Id>, Status> {
     let Some(value) = request.metadata().get(HEADER) else { return Ok(Some(None)) };
     if value == EMPTY {
         return Ok(None);
     }
     let id = value.to_str().ok().and_then(|text| u128::from_str_radix(text, 16).ok());
-    id.map(|id| Some(Some(id))).ok_or_else(|| Status::invalid_argument("the ID of the founding is malformed"))
+    id.map(|id| Some(Some(id))).ok_or_else(|| Status::invalid_argument("the ID of the bootstrap is malformed"))
 }
 
-fn other_founding() -> Status {
-    Status::permission_denied("this node belongs to another founding of the cluster")
+fn other_bootstrap() -> Status {
+    Status::permission_denied("this node belongs to another bootstrap of the cluster")
 }
 
 #[cfg(test)]
@@ -134,18 +135,18 @@ mod tests {
     }
 
     #[test]
-    fn a_log_belongs_to_the_founding_that_first_wrote_to_it() {
+    fn a_log_belongs_to_the_bootstrap_that_first_wrote_to_it() {
         let (store, region): (Arc<dyn Store>, _) =
             (Arc::new(MemoryStore::default()), RegionName::parse("eu-west-1").unwrap());
         let callers = [None, Some("a"), Some("b"), Some(EMPTY)];
-        let accepted = |it: &FoundingId| callers.map(|header| it.check(&region, &call(header)).is_ok());
+        let accepted = |it: &BootstrapId| callers.map(|header| it.check(&region, &call(header)).is_ok());
         for (first, expected) in [(Some("a"), [false, true, false, true]), (None, [true, false, false, true])] {
-            let empty = FoundingId::open(&store, true).unwrap();
+            let empty = BootstrapId::open(&store, true).unwrap();
             assert_eq!(accepted(&empty), [true; 4]);
             empty.join(&call(first)).unwrap();
             empty.join(&call(Some("b"))).unwrap_err();
             assert_eq!(accepted(&empty), expected);
-            assert_eq!(accepted(&FoundingId::open(&store, false).unwrap()), expected, "after a restart");
+            assert_eq!(accepted(&BootstrapId::open(&store, false).unwrap()), expected, "after a restart");
         }
     }
 }

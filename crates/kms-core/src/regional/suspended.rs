@@ -9,7 +9,7 @@ use kms_types::{KeyId, KeyMaterialId, KeyState, Timestamp};
 
 /// The scheduled deletion of a key, or the expiry of imported material.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyDate {
+pub struct ScheduledDestruction {
     /// The key.
     pub key_id: KeyId,
     /// The material that expires; `None` for the deletion of the key.
@@ -30,20 +30,20 @@ pub enum Resolution {
 impl KeyRecord {
     /// Returns the scheduled deletion, unless it has begun.
     #[must_use]
-    pub const fn deletion(&self) -> Option<KeyDate> {
+    pub const fn deletion(&self) -> Option<ScheduledDestruction> {
         let at = match self.lifecycle {
             Lifecycle::PendingDeletion { deletion_date, .. } => Some(deletion_date),
             Lifecycle::PendingReplicaDeletion { .. } => None,
             Lifecycle::Creating | Lifecycle::Enabled | Lifecycle::Disabled | Lifecycle::Deleting { .. } => return None,
         };
-        Some(KeyDate { key_id: self.key_id, material_id: None, at })
+        Some(ScheduledDestruction { key_id: self.key_id, material_id: None, at })
     }
 
     /// Returns the scheduled deletion and the expiry of each imported material.
-    pub fn dates(&self) -> impl Iterator<Item = KeyDate> {
+    pub fn dates(&self) -> impl Iterator<Item = ScheduledDestruction> {
         let expiries = self.materials.iter().filter_map(|version| {
             let (material_id, at) = (Some(version.material_id), Some(version.expires_at()?));
-            Some(KeyDate { key_id: self.key_id, material_id, at })
+            Some(ScheduledDestruction { key_id: self.key_id, material_id, at })
         });
         self.deletion().into_iter().chain(expiries)
     }

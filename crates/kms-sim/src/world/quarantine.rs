@@ -1,11 +1,11 @@
-//! Keys that a Region has set aside, in the order of `kms-node/src/node/keys/set_aside.rs`, and the operator's runbook for them.
+//! Keys that a Region has quarantined, in the order of `kms-node/src/node/keys/quarantine.rs`, and the operator's runbook for them.
 
 use super::ledger::Version;
 use super::losses::versions;
 use super::{Excuse, World};
 use crate::steps::Boxes as _;
 use kms_core::control::MemberStanding;
-use kms_core::recovery::set_aside::{self, DAYS, Obstacle};
+use kms_core::recovery::quarantine::{self, DAYS, Obstacle};
 use kms_core::regional::{KeyRecord, RegionalBody};
 use kms_types::KeyId;
 
@@ -18,7 +18,7 @@ impl World {
         let new_end = self.latest_time(at).plus(Self::day().days(DAYS));
         let end = *self.sites[at].disk.set_aside.entry(key_id).or_insert(new_end);
         let record = self.sites[at].disk.regional.key(&key_id).unwrap().clone();
-        if set_aside::returns_automatically(&self.sites[at].view.state, &record) && !self.is_leaving(at) {
+        if quarantine::returns_automatically(&self.sites[at].view.state, &record) && !self.is_leaving(at) {
             return self.return_set_aside(at, key_id) == Ok(true);
         }
         // `region remove` calls the node, which ends the days.
@@ -77,14 +77,14 @@ impl World {
     /// Returns whether the Region has proposed the key's return.
     fn return_set_aside(&mut self, at: usize, key_id: KeyId) -> Result<bool, Obstacle> {
         let (site, control) = (&self.sites[at], &self.sites[at].view.state);
-        let record = site.disk.regional.key(&key_id).filter(|it| set_aside::is_set_aside(&site.region, control, it));
+        let record = site.disk.regional.key(&key_id).filter(|it| quarantine::is_quarantined(&site.region, control, it));
         let Some(record) = record.filter(|_| self.is_certain(at) && site.has_own_keys()) else { return Ok(false) };
         let sealed = |(_, id)| {
-            let receivers = set_aside::receivers(&site.region, control, &key_id, &id).into_iter();
+            let receivers = quarantine::receivers(&site.region, control, &key_id, &id).into_iter();
             let entries = receivers.filter_map(|region| control.region(region));
             (id, entries.map(|to| (to.region.clone(), site.keyring().seal(to, &id))).collect())
         };
-        let body = set_aside::return_command(&site.region, control, record, &versions(record).map(sealed).collect())?;
+        let body = quarantine::return_command(&site.region, control, record, &versions(record).map(sealed).collect())?;
         Ok(self.propose(at, body))
     }
 

@@ -1,11 +1,11 @@
-//! The thread that compresses and summarises closed pieces, one after the other: all of them at the start, then
+//! The thread that compresses and summarises closed segments, one after the other: all of them at the start, then
 //! each one when it closes.
 //!
-//! It has the normal priority. A plain piece takes fifteen times the space, so it must keep pace on a busy machine too.
+//! It has the normal priority. A plain segment takes fifteen times the space, so it must keep pace on a busy machine too.
 
-use crate::compression::{ClosedPiece, NotCompressed};
+use crate::compression::{ClosedSegment, NotCompressed};
 use crate::summary::WrittenSummary;
-use crate::{LogFiles, LogName, Piece, Volume};
+use crate::{LogFiles, LogName, Segment, Volume};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,10 +15,10 @@ use std::time::Duration;
 
 /// Time after which failed work is tried again, and a deleted summary is noticed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// Most summaries that wait in memory. If the thread is further behind, it parses the oldest pieces.
+/// Most summaries that wait in memory. If the thread is further behind, it parses the oldest segments.
 const SUMMARIES_MAX: usize = 4;
 
-/// The pieces that are closed, as the writer reports them, and who works on them.
+/// The segments that are closed, as the writer reports them, and who works on them.
 #[derive(Debug, Default)]
 pub(super) struct Closing {
     state: Mutex<State>,
@@ -28,21 +28,21 @@ pub(super) struct Closing {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The piece that is being written. Earlier files never change.
-    open: Option<Piece>,
+    /// The segment that is being written. Earlier files never change.
+    open: Option<Segment>,
     /// Whether there may be new work since the thread last listed the files.
     has_news: bool,
     /// The summaries that the writer has built, until the thread takes them.
-    summaries: BTreeMap<Piece, WrittenSummary>,
-    /// The piece on which the thread works.
-    in_work: Option<Piece>,
-    /// The thread leaves the pieces up to this one alone, because they are being removed.
-    claimed_to: Option<Piece>,
+    summaries: BTreeMap<Segment, WrittenSummary>,
+    /// The segment on which the thread works.
+    in_work: Option<Segment>,
+    /// The thread leaves the segments up to this one alone, because they are being removed.
+    claimed_to: Option<Segment>,
     /// The number of the latest claim. A removal that has hung must not end the claim of a later one.
     claims: u64,
 }
 
-/// Keeps the thread away from the oldest pieces until it is dropped.
+/// Keeps the thread away from the oldest segments until it is dropped.
 #[derive(Debug)]
 pub(super) struct Claim<'a>(&'a Closing, u64);
 
@@ -57,41 +57,41 @@ impl Drop for Claim<'_> {
 }
 
 impl Closing {
-    /// Reports the piece that is written from now on.
-    pub(super) fn opened(&self, piece: Piece) {
-        self.change(|state| state.open = Some(piece));
+    /// Reports the segment that is written from now on.
+    pub(super) fn opened(&self, segment: Segment) {
+        self.change(|state| state.open = Some(segment));
     }
 
-    /// Keeps the summary of a piece that is about to count as closed.
-    pub(super) fn keep_summary(&self, piece: Piece, summary: WrittenSummary) {
+    /// Keeps the summary of a segment that is about to count as closed.
+    pub(super) fn keep_summary(&self, segment: Segment, summary: WrittenSummary) {
         let mut state = self.lock();
-        state.summaries.insert(piece, summary);
+        state.summaries.insert(segment, summary);
         if state.summaries.len() > SUMMARIES_MAX {
             state.summaries.pop_first();
         }
     }
 
-    /// Returns the piece that is being written; `None` before the first record.
-    pub(super) fn open_piece(&self) -> Option<Piece> {
+    /// Returns the segment that is being written; `None` before the first record.
+    pub(super) fn open_segment(&self) -> Option<Segment> {
         self.lock().open
     }
 
-    /// Claims the pieces up to `last`. Returns `None` if the thread still works on one of them after `timeout`.
-    pub(super) fn claim(&self, last: Piece, timeout: Duration) -> Option<Claim<'_>> {
+    /// Claims the segments up to `last`. Returns `None` if the thread still works on one of them after `timeout`.
+    pub(super) fn claim(&self, last: Segment, timeout: Duration) -> Option<Claim<'_>> {
         let mut state = self.lock();
         state.claimed_to = Some(last);
         state.claims += 1;
         let claim = Claim(self, state.claims);
 
-        let is_in_work = |state: &mut State| state.in_work.is_some_and(|piece| piece <= last);
+        let is_in_work = |state: &mut State| state.in_work.is_some_and(|segment| segment <= last);
         let waited = self.changed.wait_timeout_while(state, timeout, is_in_work);
         let (state, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
         drop(state);
         if outcome.timed_out() { None } else { Some(claim) }
     }
 
-    /// Waits for new work. Returns the open piece; `None` once the writer ends.
-    fn next_round(&self) -> Option<Piece> {
+    /// Waits for new work. Returns the open segment; `None` once the writer ends.
+    fn next_round(&self) -> Option<Segment> {
         loop {
             let waits = |state: &mut State| !state.has_news && self.continues();
             let waited = self.changed.wait_timeout_while(self.lock(), RETRY_INTERVAL, waits);
@@ -107,14 +107,14 @@ impl Closing {
         }
     }
 
-    /// Does some work on a piece, unless the piece is claimed.
-    fn work_on<T>(&self, piece: Piece, work: impl FnOnce() -> T) -> Option<T> {
+    /// Does some work on a segment, unless the segment is claimed.
+    fn work_on<T>(&self, segment: Segment, work: impl FnOnce() -> T) -> Option<T> {
         {
             let mut state = self.lock();
-            if Some(piece) <= state.claimed_to {
+            if Some(segment) <= state.claimed_to {
                 return None;
             }
-            state.in_work = Some(piece);
+            state.in_work = Some(segment);
         }
 
         let outcome = work();
@@ -140,12 +140,12 @@ impl Closing {
 }
 
 #[derive(Debug)]
-pub(super) struct ClosedPieces {
+pub(super) struct ClosedSegments {
     closing: Arc<Closing>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl ClosedPieces {
+impl ClosedSegments {
     /// Starts the thread. Unless it `compresses`, it only writes summaries.
     pub(super) fn start(
         volume: Arc<dyn Volume>,
@@ -165,7 +165,7 @@ impl ClosedPieces {
         Ok(Self { closing, thread: Some(thread) })
     }
 
-    /// Ends the thread. A piece that is being compressed stays plain.
+    /// Ends the thread. A segment that is being compressed stays plain.
     pub(super) fn stop(&mut self) {
         self.closing.is_stopped.store(true, Ordering::Relaxed);
         self.closing.change(|_| ());
@@ -180,8 +180,8 @@ struct Worker {
     log: LogName,
     compresses: bool,
     closing: Arc<Closing>,
-    /// Pieces that stay as they are, as evidence.
-    damaged: BTreeSet<Piece>,
+    /// Segments that stay as they are, as evidence.
+    damaged: BTreeSet<Segment>,
     /// Whether the summaries from before this start are known to be of this version.
     has_checked_summaries: bool,
 }
@@ -190,54 +190,54 @@ impl Worker {
     fn run(mut self) {
         while let Some(open) = self.closing.next_round() {
             if let Err(error) = self.round(open) {
-                tracing::warn!(%error, "the files of the audit log cannot be listed; closed pieces stay uncompressed");
+                tracing::warn!(%error, "the files of the audit log cannot be listed; closed segments stay uncompressed");
             }
         }
     }
 
-    /// Compresses the plain pieces before the open one. Then adds missing summaries, until another piece closes.
-    fn round(&mut self, open: Piece) -> io::Result<()> {
+    /// Compresses the plain segments before the open one. Then adds missing summaries, until another segment closes.
+    fn round(&mut self, open: Segment) -> io::Result<()> {
         if self.compresses {
             let files = self.closed_files(open)?;
-            for &piece in files.pieces().iter().filter(|piece| files.is_plain(**piece)) {
-                self.attempt(&files, piece, "stays uncompressed", |closed| closed.compress());
+            for &segment in files.segments().iter().filter(|segment| files.is_plain(**segment)) {
+                self.attempt(&files, segment, "stays uncompressed", |closed| closed.compress());
             }
         }
 
         let files = self.closed_files(open)?;
         // Searches ask most often for recent records.
-        for &piece in files.pieces().iter().rev() {
-            if self.closing.open_piece() != Some(open) {
+        for &segment in files.segments().iter().rev() {
+            if self.closing.open_segment() != Some(open) {
                 return Ok(());
             }
-            if !files.has_summary(piece) || !self.has_checked_summaries {
-                self.attempt(&files, piece, "has no summary", |closed| closed.summarise_if_needed());
+            if !files.has_summary(segment) || !self.has_checked_summaries {
+                self.attempt(&files, segment, "has no summary", |closed| closed.summarise_if_needed());
             }
         }
         self.has_checked_summaries = true;
         Ok(())
     }
 
-    fn closed_files(&self, open: Piece) -> io::Result<LogFiles> {
-        Ok(LogFiles::of(Arc::clone(&self.volume), self.log.clone())?.only(|piece| piece < open))
+    fn closed_files(&self, open: Segment) -> io::Result<LogFiles> {
+        Ok(LogFiles::of(Arc::clone(&self.volume), self.log.clone())?.only(|segment| segment < open))
     }
 
-    /// Works on a piece. A failure is logged with its `consequence`.
+    /// Works on a segment. A failure is logged with its `consequence`.
     fn attempt(
         &mut self,
         files: &LogFiles,
-        piece: Piece,
+        segment: Segment,
         consequence: &str,
-        work: impl FnOnce(ClosedPiece<'_>) -> Result<(), NotCompressed>,
+        work: impl FnOnce(ClosedSegment<'_>) -> Result<(), NotCompressed>,
     ) {
         let continues = || self.closing.continues();
-        if self.damaged.contains(&piece) || !continues() {
+        if self.damaged.contains(&segment) || !continues() {
             return;
         }
 
-        let outcome = self.closing.work_on(piece, || {
-            let written = self.closing.lock().summaries.remove(&piece);
-            work(ClosedPiece { files, piece, written: written.as_ref(), continues: &continues })
+        let outcome = self.closing.work_on(segment, || {
+            let written = self.closing.lock().summaries.remove(&segment);
+            work(ClosedSegment { files, segment, written: written.as_ref(), continues: &continues })
         });
         let Some(Err(error)) = outcome else { return };
         match &error {
@@ -248,8 +248,8 @@ impl Worker {
         }
 
         if error.is_damage() {
-            self.damaged.insert(piece);
+            self.damaged.insert(segment);
         }
-        tracing::warn!(%piece, %error, "a closed piece of the audit log {consequence}");
+        tracing::warn!(%segment, %error, "a closed segment of the audit log {consequence}");
     }
 }

@@ -10,7 +10,7 @@ use super::{Mode, Scenario, Timed};
 use crate::record::Call;
 use kms_client::text::counted;
 use kms_drill::verdict::millis;
-use kms_failover::Use;
+use kms_failover::KeyUse;
 use kms_types::RegionName;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// The requests of one use, from the first step on.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(super) struct UseFigures {
+pub(super) struct KeyUseStatistics {
     pub(super) caller: String,
     /// Empty for an operation without a key.
     pub(super) key: String,
@@ -39,7 +39,7 @@ pub(super) struct UseFigures {
     identical_calls: bool,
 }
 
-impl UseFigures {
+impl KeyUseStatistics {
     /// Returns a sentence with the caller, the key and the number of lost requests.
     pub(super) fn loss_in_words(&self) -> String {
         let requests = counted(self.requests, &format!("{} request", self.operation));
@@ -49,14 +49,14 @@ impl UseFigures {
 }
 
 /// Returns the figures of every use, those with the most lost requests first.
-pub(super) fn count(scenario: &Scenario, mode: Mode, seen: &Observed) -> Vec<UseFigures> {
+pub(super) fn count(scenario: &Scenario, mode: Mode, seen: &Observed) -> Vec<KeyUseStatistics> {
     let baseline = Baseline::of(scenario, &seen.calls);
     let first_step = scenario.first_step();
     let is_final = |request: &Request<'_>| request.last().ended < first_step || baseline.expects(request);
     let requests = requests::group(&seen.calls, &seen.catalogue, &is_final);
 
     // A use whose requests all precede the first step has a row too.
-    let mut by_use: BTreeMap<&Use, Vec<Judged<'_>>> =
+    let mut by_use: BTreeMap<&KeyUse, Vec<Judged<'_>>> =
         requests.iter().map(|request| (&*request.first.usage, Vec::new())).collect();
     for judged in losses::judge(&requests, &baseline, scenario, mode, seen) {
         by_use.entry(&judged.request.first.usage).or_default().push(judged);
@@ -83,15 +83,15 @@ pub(super) fn last_deadline(
     unserved.map(|request| request.first.began + scenario.expect.longest_gap).max()
 }
 
-fn add_up(usage: &Use, requests: &[Judged<'_>], scenario: &Scenario, seen: &Observed) -> UseFigures {
+fn add_up(usage: &KeyUse, requests: &[Judged<'_>], scenario: &Scenario, seen: &Observed) -> KeyUseStatistics {
     let limit = scenario.expect.longest_gap;
     let keys: Vec<&str> = usage.keys.iter().map(|key| seen.catalogue.label(key)).collect();
-    let mut figures = UseFigures {
+    let mut figures = KeyUseStatistics {
         caller: usage.caller.clone(),
         key: keys.join(" to "),
         operation: usage.operation,
         requests: requests.len(),
-        ..UseFigures::default()
+        ..KeyUseStatistics::default()
     };
 
     let mut diagnoses: BTreeMap<Diagnosis, usize> = BTreeMap::new();
@@ -107,7 +107,7 @@ fn add_up(usage: &Use, requests: &[Judged<'_>], scenario: &Scenario, seen: &Obse
 
         if let Fate::Lost(loss) = fate {
             figures.lost += 1;
-            let diagnosis = diagnosis::of_loss(*loss, request, &home_of(request, scenario), &seen.catalogue, limit);
+            let diagnosis = diagnosis::of_loss(*loss, request, &local_of(request, scenario), &seen.catalogue, limit);
             *diagnoses.entry(diagnosis).or_default() += 1;
         }
     }
@@ -117,23 +117,23 @@ fn add_up(usage: &Use, requests: &[Judged<'_>], scenario: &Scenario, seen: &Obse
 }
 
 /// Returns a row for the connections that have waited. Their calls were never sent, so they have no caller and no key.
-fn of_connections(seen: &Observed, limit: Duration) -> Option<UseFigures> {
+fn of_connections(seen: &Observed, limit: Duration) -> Option<KeyUseStatistics> {
     let longest = seen.waits.iter().max_by_key(|wait| wait.length())?;
     let lost = losses::lost_connections(seen, limit);
 
-    Some(UseFigures {
+    Some(KeyUseStatistics {
         caller: "The program".to_owned(),
         operation: "Connect",
         requests: seen.waits.len(),
         lost,
         longest_wait_ms: millis(longest.length()),
         diagnosis: (lost > 0).then(|| diagnosis::of_connection(longest, limit)),
-        ..UseFigures::default()
+        ..KeyUseStatistics::default()
     })
 }
 
 /// Returns the Region whose fault has cost a request. A program may have left that Region before the request.
-fn home_of(request: &Request<'_>, scenario: &Scenario) -> RegionName {
+fn local_of(request: &Request<'_>, scenario: &Scenario) -> RegionName {
     let called = &request.first.region;
     let struck = scenario.faults.iter().filter_map(Timed::region).min_by_key(|region| *region != called.as_str());
     struck.and_then(|region| RegionName::parse(region).ok()).unwrap_or_else(|| called.clone())

@@ -1,11 +1,11 @@
 //! The uses that the agent has seen, a few requests of each, and what the Regions have said to them. No I/O and no clock.
 //!
-//! A *round* checks one sample of a use in each Region. Home takes part only if another Region serves the use, because
-//! a check there counts against the program's rate quota.
+//! A *round* checks one sample of a use in each Region. The local Region takes part only if another Region serves the
+//! use, because a check there counts against the program's rate quota.
 
 use crate::rehearsal::Rehearsal;
 use crate::work::Work;
-use kms_failover::{Cause, Use};
+use kms_failover::{Cause, KeyUse};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -56,9 +56,9 @@ pub(crate) struct Sample {
     pub(crate) unsigned: Option<Cause>,
     /// One for each Region.
     pub(crate) checks: Vec<Check>,
-    /// Whether it is known to fail over, or home refuses it. Only such a sample makes room.
+    /// Whether it is known to fail over, or the local Region refuses it. Only such a sample makes room.
     pub(crate) is_replaceable: bool,
-    /// Whether it is known not to fail over, although home allows it.
+    /// Whether it is known not to fail over, although the local Region allows it.
     pub(crate) stops: bool,
     /// Whether it can no longer be checked, as after the end of its session.
     is_stale: bool,
@@ -77,14 +77,14 @@ pub(crate) struct Seen {
     pub(crate) logged: Option<Cause>,
     last_added: Option<Instant>,
     last_round: Option<Instant>,
-    /// Whether another Region than home has served a check since the last round began.
+    /// Whether a Region other than the local one has served a check since the last round began.
     is_served_elsewhere: bool,
 }
 
 #[derive(Debug)]
-pub(crate) struct Uses {
-    /// By home and use.
-    pub(crate) seen: BTreeMap<(usize, Use), Seen>,
+pub(crate) struct KeyUses {
+    /// By local Region and use of a key.
+    pub(crate) seen: BTreeMap<(usize, KeyUse), Seen>,
     /// The last call of a use that found no room.
     pub(crate) last_overflow: Option<Instant>,
     /// Checks that began before this time have to be repeated.
@@ -93,14 +93,14 @@ pub(crate) struct Uses {
     bytes: usize,
 }
 
-impl Uses {
+impl KeyUses {
     pub(crate) const fn new(regions: usize) -> Self {
         Self { seen: BTreeMap::new(), last_overflow: None, outdated_before: None, regions, bytes: 0 }
     }
 
-    /// Records a call that home has not refused. Returns whether the use has to be judged again, or has a check due.
-    pub(crate) fn record(&mut self, work: &Work, is_served_at_home: bool, now: Instant) -> bool {
-        let key = (work.home, work.usage.clone());
+    /// Records a call that the local Region has not refused. Returns whether the use has to be judged again, or has a check due.
+    pub(crate) fn record(&mut self, work: &Work, is_served_locally: bool, now: Instant) -> bool {
+        let key = (work.local, work.usage.clone());
         if self.bytes >= BYTES_MAX && !self.seen.contains_key(&key) {
             self.last_overflow = Some(now);
             return false;
@@ -110,7 +110,7 @@ impl Uses {
 
         let known = seen.samples.iter_mut().find(|sample| sample.request.call.variant == work.call.variant);
         let has_changed = if let Some(sample) = known {
-            sample.renew(work, is_served_at_home, now)
+            sample.renew(work, is_served_locally, now)
         } else if seen.make_room(self.bytes, now) {
             let sample = Sample::new(work, self.regions, now);
             self.bytes += sample.request.size();
@@ -121,9 +121,9 @@ impl Uses {
             false
         };
 
-        // Home has not shown its decision, if a use begins with a call that fails over.
-        let is_unknown_at_home = seen.last_round.is_none() && !is_served_at_home;
-        let has_begun = seen.has_rested(PERIOD, now) && seen.begin_round(is_unknown_at_home, now);
+        // The local Region has not shown its decision, if a use begins with a call that fails over.
+        let is_unknown_locally = seen.last_round.is_none() && !is_served_locally;
+        let has_begun = seen.has_rested(PERIOD, now) && seen.begin_round(is_unknown_locally, now);
         has_changed || has_begun
     }
 
@@ -135,13 +135,13 @@ impl Uses {
         }
     }
 
-    /// Has home asked soon whether it still allows a use that another Region would serve.
+    /// Has the local Region asked soon whether it still allows a use that another Region would serve.
     pub(crate) fn doubt(&mut self, work: &Work, now: Instant) {
-        if let Some(seen) = self.seen.get_mut(&(work.home, work.usage.clone()))
+        if let Some(seen) = self.seen.get_mut(&(work.local, work.usage.clone()))
             && seen.is_served_elsewhere
             && let Some(sample) = seen.samples.last_mut()
         {
-            let check = &mut sample.checks[work.home];
+            let check = &mut sample.checks[work.local];
             check.schedule(check.ended.map_or(now, |ended| ended + SHORT_PERIOD));
         }
     }
@@ -172,18 +172,18 @@ impl Uses {
     ) {
         let now = during.end;
         let repetition = self.outdated_before.filter(|outdated| during.start < *outdated);
-        let Some(seen) = self.seen.get_mut(&(request.home, request.usage.clone())) else { return };
+        let Some(seen) = self.seen.get_mut(&(request.local, request.usage.clone())) else { return };
         let Some(sample) = seen.samples.iter_mut().find(|sample| sample.request.call.variant == request.call.variant)
         else {
             return;
         };
 
         let serves = finding == Some(Finding::Serves);
-        if serves && region != request.home && !seen.is_served_elsewhere {
+        if serves && region != request.local && !seen.is_served_elsewhere {
             seen.is_served_elsewhere = true;
-            let at_home = &mut sample.checks[request.home];
-            if at_home.ended < sample.last_round {
-                at_home.schedule(now);
+            let local_answer = &mut sample.checks[request.local];
+            if local_answer.ended < sample.last_round {
+                local_answer.schedule(now);
             }
         }
 
@@ -252,15 +252,15 @@ impl Seen {
     /// Makes the checks of one sample due. Returns whether the agent can sign any.
     ///
     /// A sample that stops comes first, because it decides the result. The others take turns.
-    fn begin_round(&mut self, must_ask_home: bool, now: Instant) -> bool {
+    fn begin_round(&mut self, must_ask_local: bool, now: Instant) -> bool {
         let signed = self.samples.iter_mut().filter(|sample| sample.unsigned.is_none());
         let Some(sample) = signed.min_by_key(|sample| (sample.is_stale, !sample.stops, sample.last_round)) else {
             return false;
         };
 
-        let asks_home = std::mem::take(&mut self.is_served_elsewhere) || must_ask_home;
+        let asks_local = std::mem::take(&mut self.is_served_elsewhere) || must_ask_local;
         for (region, check) in sample.checks.iter_mut().enumerate() {
-            if asks_home || region != sample.request.home {
+            if asks_local || region != sample.request.local {
                 check.schedule(now);
             }
         }
@@ -286,10 +286,10 @@ impl Sample {
     }
 
     /// Records a further call. Returns whether the agent's ability to sign it has changed.
-    fn renew(&mut self, work: &Work, is_served_at_home: bool, now: Instant) -> bool {
-        // The next checks need credentials that are still valid, and a request that home accepts.
-        let is_outdated = self.checks[work.home].is_refusal() || now >= self.taken + SAMPLE_AGE_MAX;
-        if self.request.access_key != work.access_key() || is_served_at_home && is_outdated {
+    fn renew(&mut self, work: &Work, is_served_locally: bool, now: Instant) -> bool {
+        // The next checks need credentials that are still valid, and a request that the local Region accepts.
+        let is_outdated = self.checks[work.local].is_refusal() || now >= self.taken + SAMPLE_AGE_MAX;
+        if self.request.access_key != work.access_key() || is_served_locally && is_outdated {
             self.request = Arc::new(Rehearsal::of(work));
             self.taken = now;
         }

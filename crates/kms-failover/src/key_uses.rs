@@ -2,7 +2,7 @@
 
 /// One caller doing one operation with one key, named in one way.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Use {
+pub struct KeyUse {
     /// The user or role, such as `role/billing`.
     pub caller: String,
     /// The alias or the key ID. `ReEncrypt` has two keys, and some operations have none.
@@ -11,7 +11,7 @@ pub struct Use {
     pub operation: &'static str,
 }
 
-/// Returns the [`Use::caller`] for the ARN of a principal. All sessions of a role are one caller.
+/// Returns the [`KeyUse::caller`] for the ARN of a principal. All sessions of a role are one caller.
 #[must_use]
 pub fn caller_name(arn: &str) -> String {
     let resource = arn.splitn(6, ':').last().unwrap_or(arn);

@@ -41,7 +41,7 @@ pub fn is_held(region: &RegionName, set: Option<&KeySet>, record: &KeyRecord) ->
 /// Returns whether a key resource is not held, although no caller has deleted it or all of its material. An EXTERNAL key needs
 /// no material: its owner can import it, and ciphertexts open only with the same key.
 #[must_use]
-pub fn is_set_aside(region: &RegionName, control: &ControlState, record: &KeyRecord) -> bool {
+pub fn is_quarantined(region: &RegionName, control: &ControlState, record: &KeyRecord) -> bool {
     let mut present = record.materials.iter().filter(|version| version.is_present()).peekable();
     let waits_for_import = record.origin == Origin::External && present.peek().is_none();
     !is_held(region, control.key_set(&record.key_id).map(AsRef::as_ref), record)

@@ -1,10 +1,10 @@
-//! Counts the days of the keys that this Region has set aside, and destroys them afterwards; see `kms_core::recovery::set_aside`.
+//! Counts the days of the keys that this Region has set aside, and destroys them afterwards; see `kms_core::recovery::quarantine`.
 
 use crate::node::audit::RegionAudit;
 use crate::node::process::beat;
 use kms_audit::ServiceEvent;
-use kms_core::recovery::set_aside::{DAYS, returns_automatically};
-use kms_service::{AuditDetails, Clock, Service, SetAsideError};
+use kms_core::recovery::quarantine::{DAYS, returns_automatically};
+use kms_service::{AuditDetails, Clock, QuarantineError, Service};
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
 use kms_types::{KeyId, Timestamp};
 use parking_lot::Mutex;
@@ -24,12 +24,12 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(600);
 
 /// The keys that are set aside, each with the time of its destruction.
 #[derive(Debug)]
-pub(crate) struct SetAside {
+pub(crate) struct Quarantine {
     store: Arc<dyn Store>,
     until: Mutex<BTreeMap<KeyId, Timestamp>>,
 }
 
-impl SetAside {
+impl Quarantine {
     /// Reads the stored times. They do not count in a store that `is_copy`: the keys may have returned since.
     ///
     /// # Errors
@@ -97,15 +97,15 @@ fn parse(key: &[u8], value: &[u8]) -> Option<(KeyId, Timestamp)> {
 
 /// What the task uses.
 #[derive(Debug)]
-pub(crate) struct SetAsideParts {
-    pub(crate) set_aside: Arc<SetAside>,
+pub(crate) struct QuarantineParts {
+    pub(crate) set_aside: Arc<Quarantine>,
     pub(crate) service: Arc<Service>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) audit: Arc<RegionAudit>,
 }
 
 /// Follows the keys until shutdown.
-pub(crate) async fn run(parts: SetAsideParts, stop: CancellationToken) {
+pub(crate) async fn run(parts: QuarantineParts, stop: CancellationToken) {
     let mut refused = BTreeMap::new();
     let follow = async {
         loop {
@@ -113,7 +113,7 @@ pub(crate) async fn run(parts: SetAsideParts, stop: CancellationToken) {
             if !parts.service.published().may_be_behind()
                 && let Err(error) = step(&parts, &mut refused).await
             {
-                tracing::warn!(%error, "keys that are set aside could not be checked; this will be retried");
+                tracing::warn!(%error, "quarantined keys could not be checked; this will be retried");
             }
         }
     };
@@ -122,7 +122,7 @@ pub(crate) async fn run(parts: SetAsideParts, stop: CancellationToken) {
 
 /// Begins the days of new keys, returns those that the control log has lost, and destroys those whose days are over.
 /// `refused` has the last refused return of each key.
-async fn step(parts: &SetAsideParts, refused: &mut BTreeMap<KeyId, Instant>) -> anyhow::Result<()> {
+async fn step(parts: &QuarantineParts, refused: &mut BTreeMap<KeyId, Instant>) -> anyhow::Result<()> {
     let (service, kept) = (&parts.service, &parts.set_aside);
     let mut new = Vec::from_iter(service.published().take_set_aside());
     new.retain(|key_id| !kept.until.lock().contains_key(key_id));
@@ -140,18 +140,18 @@ async fn step(parts: &SetAsideParts, refused: &mut BTreeMap<KeyId, Instant>) -> 
             returned.inspect(|()| tracing::warn!(%key_id, "a key that the control log had lost has returned"))
         } else if until <= parts.clock.earliest() {
             let destroyed = service.destroy_set_aside(&key_id).await;
-            destroyed.inspect(|()| tracing::warn!(%key_id, "a key that was set aside is destroyed"))
+            destroyed.inspect(|()| tracing::warn!(%key_id, "a quarantined key is destroyed"))
         } else {
             continue;
         };
         match outcome {
             Ok(()) => ended.push(key_id),
-            Err(SetAsideError::NotSetAside) => {}
-            Err(error @ SetAsideError::Refused(_)) => {
-                tracing::error!(%key_id, %error, "a key that the control log has lost stays set aside");
+            Err(QuarantineError::NotQuarantined) => {}
+            Err(error @ QuarantineError::Refused(_)) => {
+                tracing::error!(%key_id, %error, "a key that the control log has lost stays quarantined");
                 refused.insert(key_id, Instant::now());
             }
-            Err(SetAsideError::Kms(error)) => {
+            Err(QuarantineError::Kms(error)) => {
                 failure = Some(error);
                 break;
             }
@@ -161,11 +161,11 @@ async fn step(parts: &SetAsideParts, refused: &mut BTreeMap<KeyId, Instant>) -> 
     failure.map_or(Ok(()), |error| Err(error.into()))
 }
 
-async fn begin(parts: &SetAsideParts, keys: Vec<KeyId>) -> anyhow::Result<()> {
+async fn begin(parts: &QuarantineParts, keys: Vec<KeyId>) -> anyhow::Result<()> {
     let Some(first) = keys.first() else { return Ok(()) };
     let text = format!(
-        "The control log no longer names this Region for {} multi-Region keys that no caller has deleted, such as {first}. \
-         They are unusable, and are destroyed in {DAYS} days unless they return.",
+        "The control log no longer names this Region for {} of its multi-Region keys, such as {first}, although no \
+         caller has deleted them. They are unusable, and are destroyed in {DAYS} days unless they return.",
         keys.len()
     );
     tracing::warn!("{text} See `meridian region set-aside {} --cluster FILE`", parts.service.region());

@@ -1,4 +1,4 @@
-//! Founds a cluster again whose nodes have all lost their stores, and kept their backup folders.
+//! Bootstraps a cluster again whose nodes have all lost their stores, and kept their backup folders.
 
 use crate::members::{Progress, Supervision};
 use crate::status::answered;
@@ -11,18 +11,18 @@ use kms_types::RegionName;
 ///
 /// # Errors
 /// Fails for an address that cannot be dialled.
-pub async fn unfounded(client: &Client) -> Result<Vec<RegionName>> {
+pub async fn unbootstrapped(client: &Client) -> Result<Vec<RegionName>> {
     let answers = client.statuses().await?;
-    let unfounded = answered(&answers).filter(|(_, status)| status.has_finding(Finding::NOT_FOUNDED));
-    Ok(unfounded.map(|(region, _)| region.clone()).collect())
+    let unbootstrapped = answered(&answers).filter(|(_, status)| status.has_finding(Finding::NOT_FOUNDED));
+    Ok(unbootstrapped.map(|(region, _)| region.clone()).collect())
 }
 
-/// Founds a cluster of all Regions in the cluster file, and waits until each of the `unfounded` ones has read its folder.
-/// They then lack the changes of the lost cluster.
+/// Bootstraps a cluster of all Regions in the cluster file, and waits until each of the `unbootstrapped` ones has read
+/// its folder. They then lack the changes of the lost cluster.
 ///
 /// # Errors
-/// Fails when a Region cannot be reached, or no cluster is founded within a minute.
-pub async fn found_again(client: &Client, unfounded: &[RegionName]) -> Result<()> {
+/// Fails when a Region cannot be reached, or no cluster is bootstrapped within a minute.
+pub async fn found_again(client: &Client, unbootstrapped: &[RegionName]) -> Result<()> {
     let mut founders = Vec::new();
     let mut others = Vec::new();
     for (region, answer) in client.statuses().await? {
@@ -36,20 +36,20 @@ pub async fn found_again(client: &Client, unfounded: &[RegionName]) -> Result<()
             address: client.address_of(&region).unwrap_or_default().to_owned(),
             witness: status.role == Role::Witness,
         });
-        if !unfounded.contains(&region) {
+        if !unbootstrapped.contains(&region) {
             others.push(region);
         }
     }
 
-    // The unfounded Regions come last, because they prevent the founding until every node has the same members.
-    for region in others.iter().chain(unfounded) {
+    // The Regions without a cluster come last, because they prevent the bootstrap until every node has the same members.
+    for region in others.iter().chain(unbootstrapped) {
         let request =
             pb::ConfirmRestoreRequest { allows_founding: true, founders: founders.clone(), ..Default::default() };
         client.change(region, client.backup_folder(region)?.confirm_restore(request)).await?;
     }
 
     let mut progress = Progress::new(Supervision::Automatic);
-    for region in unfounded {
+    for region in unbootstrapped {
         loop {
             let status = client.status_of(region).await?;
             let is_read = status.backup_folder.as_ref().is_none_or(|folder| folder.state != FolderState::Opening);

@@ -1,4 +1,4 @@
-//! The bytes of a stored snapshot as a stream of short pieces.
+//! The bytes of a stored snapshot as a stream of short frames.
 
 use super::{CHUNK_BYTES, StoredSnapshot};
 use crate::ControlError;
@@ -6,11 +6,11 @@ use bytes::Bytes;
 use futures::Stream;
 use std::sync::Arc;
 
-/// Length of a piece: short, so that even a slow link carries one well within the deadline for each.
-const PIECE_BYTES: usize = 64 * 1024;
+/// Length of a frame: short, so that even a slow link carries one well within the deadline for each.
+const FRAME_BYTES: usize = 64 * 1024;
 
 /// Reads a snapshot from the byte at `offset` to its end.
-pub(crate) fn pieces(
+pub(crate) fn frames(
     snapshot: Arc<StoredSnapshot>,
     offset: u64,
 ) -> impl Stream<Item = Result<Bytes, ControlError>> + Send + 'static {
@@ -23,9 +23,9 @@ pub(crate) fn pieces(
             if rest.is_empty() {
                 rest = read_chunk_from(snapshot, offset).await?;
             }
-            let piece = rest.split_to(rest.len().min(PIECE_BYTES));
-            let next = offset.saturating_add(piece.len() as u64);
-            Ok(Some((piece, (next, rest))))
+            let frame = rest.split_to(rest.len().min(FRAME_BYTES));
+            let next = offset.saturating_add(frame.len() as u64);
+            Ok(Some((frame, (next, rest))))
         }
     })
 }

@@ -1,6 +1,6 @@
-//! A scenario's door to a Region's gRPC port. It strikes and records the calls of the data plane, and passes others on.
+//! A scenario's proxy to a Region's gRPC port. It strikes and records the calls of the data plane, and passes others on.
 //!
-//! The door ends TLS with the Region's certificate, and calls the node with the certificate that the client has shown. So the
+//! The proxy ends TLS with the Region's certificate, and calls the node with the certificate that the client has shown. So the
 //! node still authenticates and authorises that client. This works for the certificates in the cluster's directory.
 
 use super::{FIRST_REQUEST_TIMEOUT, LIMITS, Routes, read};
@@ -38,7 +38,7 @@ const ERROR_TRAILER: &str = "x-meridian-error";
 /// A flag and the length precede each message.
 const PREFIX_BYTES: usize = 5;
 
-struct GrpcDoor {
+struct GrpcProxy {
     routes: Arc<Routes>,
     region: RegionName,
     /// The node's own address.
@@ -47,7 +47,7 @@ struct GrpcDoor {
     callers: Vec<Caller>,
 }
 
-/// A certificate whose key the door has, and a channel to the node that uses it.
+/// A certificate whose key the proxy has, and a channel to the node that uses it.
 #[derive(Clone)]
 struct Caller {
     certificate: Vec<u8>,
@@ -56,7 +56,7 @@ struct Caller {
 }
 
 impl Routes {
-    /// Serves a gRPC door of a Region among `tasks`, and returns its address.
+    /// Serves a gRPC proxy of a Region among `tasks`, and returns its address.
     pub(crate) async fn open_grpc(
         self: &Arc<Self>,
         cluster: &RuntimeFile,
@@ -78,14 +78,15 @@ impl Routes {
         let [cert, key] = ["node.pem", "node-key.pem"].map(|name| cluster.data_dir.join(region.as_str()).join(name));
         let tls = Credentials::load(&TlsFiles { ca: cluster.ca.clone(), cert, key })?.server_config()?.into();
         let gate = self.traffic.gates.add(Some(&region));
-        let door = Arc::new(GrpcDoor { routes: Arc::clone(self), region, node: endpoints.grpc.clone(), tls, callers });
+        let proxy =
+            Arc::new(GrpcProxy { routes: Arc::clone(self), region, node: endpoints.grpc.clone(), tls, callers });
 
         let listener = TcpListener::bind(crate::ports::loopback(0)).await?;
         let address = listener.local_addr()?;
         tasks.spawn(async move {
             let connections = gate.accept(listener, LIMITS, |socket, _, usage| {
                 let in_use = usage.begin();
-                Arc::clone(&door).serve(socket).map(move |()| drop(in_use)).boxed()
+                Arc::clone(&proxy).serve(socket).map(move |()| drop(in_use)).boxed()
             });
             connections.await;
         });
@@ -93,16 +94,16 @@ impl Routes {
     }
 }
 
-impl GrpcDoor {
+impl GrpcProxy {
     async fn serve(self: Arc<Self>, socket: TcpStream) {
         let Ok(Ok(stream)) = timeout(FIRST_REQUEST_TIMEOUT, self.tls.accept(socket)).await else { return };
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let caller = shown.and_then(|shown| self.callers.iter().find(|known| known.certificate == **shown)).cloned();
 
         let service = hyper::service::service_fn(move |request| {
-            let door = Arc::clone(&self);
+            let proxy = Arc::clone(&self);
             let caller = caller.clone();
-            async move { door.answer(caller, request).await.unwrap_or_else(Status::into_http) }.boxed().never_error()
+            async move { proxy.answer(caller, request).await.unwrap_or_else(Status::into_http) }.boxed().never_error()
         });
         let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         // An error means that the client has disconnected, which is normal.

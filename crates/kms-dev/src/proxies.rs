@@ -1,4 +1,4 @@
-//! The ports that clients call: one for each Region, and the front door, which sends each request to the Region named in
+//! The ports that clients call: one for each Region, and the shared endpoint, which sends each request to the Region named in
 //! its credential scope. Requests pass unchanged unless a fault strikes them.
 //!
 //! Nothing is verified here; the Region does that. The signature covers the `Host` header, so that header is kept.
@@ -55,7 +55,7 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time between requests on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const LIMITS: ListenerLimits = ListenerLimits {
-    name: "door",
+    name: "proxy",
     permits: CONNECTIONS_MAX,
     strangers: CONNECTIONS_MAX,
     timeouts: Timeouts { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT },
@@ -76,16 +76,16 @@ pub(crate) struct Tls<'a> {
 
 /// The listening ports; their connections are closed when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Doors {
+pub(crate) struct Proxies {
     routes: Arc<Routes>,
-    /// By Region; the front door has none.
+    /// By Region; the shared endpoint has none.
     open: BTreeMap<Option<RegionName>, JoinSet<()>>,
 }
 
 /// Where a port leads.
 #[derive(Clone, Debug)]
-enum Door {
-    Front,
+enum Proxy {
+    Shared,
     Region(RegionName),
     /// It only records what the agent at this address answers. Faults strike the agent's own calls.
     Agent(SocketAddr),
@@ -99,7 +99,7 @@ pub(crate) struct Routes {
     client: HttpClient,
     tls: Option<Arc<ServerConfig>>,
     pub(crate) hints: Hints,
-    /// The agent to which the front door sends its calls.
+    /// The agent to which the shared endpoint sends its calls.
     agent: OnceLock<SocketAddr>,
     /// Cancelled when the Regions serve and have the whole seed. Calls wait until then.
     has_started: CancellationToken,
@@ -108,8 +108,8 @@ pub(crate) struct Routes {
     control: OnceLock<mpsc::Sender<Call>>,
 }
 
-impl Doors {
-    /// Creates the doors of these Regions, with none open. `note` shows advice to the person who runs the cluster.
+impl Proxies {
+    /// Creates the proxies of these Regions, with none open. `note` shows advice to the person who runs the cluster.
     ///
     /// # Errors
     /// Fails if a file for TLS cannot be used.
@@ -142,32 +142,32 @@ impl Doors {
         region: Option<&RegionName>,
         listeners: Vec<std::net::TcpListener>,
     ) -> std::io::Result<()> {
-        let door = region.cloned().map_or(Door::Front, Door::Region);
+        let proxy = region.cloned().map_or(Proxy::Shared, Proxy::Region);
         let mut tasks = JoinSet::new();
         for listener in listeners {
             listener.set_nonblocking(true)?;
             let gate = self.routes.traffic.gates.add(region);
-            tasks.spawn(accept_loop(TcpListener::from_std(listener)?, gate, door.clone(), self.routes()).boxed());
+            tasks.spawn(accept_loop(TcpListener::from_std(listener)?, gate, proxy.clone(), self.routes()).boxed());
         }
         self.open.insert(region.cloned(), tasks);
         Ok(())
     }
 
-    /// Returns what further doors need.
+    /// Returns what further proxies need.
     pub(crate) fn routes(&self) -> Arc<Routes> {
         Arc::clone(&self.routes)
     }
 
-    /// Closes the door of a Region.
+    /// Closes the proxy of a Region.
     pub(crate) fn close(&mut self, region: &RegionName) {
         self.open.remove(&Some(region.clone()));
     }
 }
 
-async fn accept_loop(listener: TcpListener, gate: Gate, door: Door, routes: Arc<Routes>) {
+async fn accept_loop(listener: TcpListener, gate: Gate, proxy: Proxy, routes: Arc<Routes>) {
     let names = HeaderNames::of_aws().await;
     let connections = gate.accept(listener, LIMITS, |socket, _, usage| {
-        let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
+        let (proxy, routes, names) = (proxy.clone(), Arc::clone(&routes), names.clone());
         async move {
             let Ok(Some((socket, is_tls))) = timeout(FIRST_REQUEST_TIMEOUT, routes.greet(socket, &usage)).await else {
                 return;
@@ -175,10 +175,10 @@ async fn accept_loop(listener: TcpListener, gate: Gate, door: Door, routes: Arc<
             let closed = CancellationToken::new();
             let close = closed.clone();
             let connection = kms_http::serve_http(&kms_http::http_server(SILENCE_MAX), socket, None, move |request| {
-                let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
+                let (proxy, routes, names) = (proxy.clone(), Arc::clone(&routes), names.clone());
                 let (close, in_use) = (close.clone(), usage.begin());
                 Box::pin(async move {
-                    let Some(mut answer) = routes.answer(&door, request, is_tls).await else {
+                    let Some(mut answer) = routes.answer(&proxy, request, is_tls).await else {
                         close.cancel();
                         return std::future::pending().await;
                     };
@@ -195,7 +195,7 @@ async fn accept_loop(listener: TcpListener, gate: Gate, door: Door, routes: Arc<
 }
 
 impl Routes {
-    /// Serves a door to an agent among `tasks`, and returns its address.
+    /// Serves a proxy to an agent among `tasks`, and returns its address.
     pub(crate) async fn open_for_agent(
         self: &Arc<Self>,
         agent: SocketAddr,
@@ -204,7 +204,7 @@ impl Routes {
         let listener = TcpListener::bind(crate::ports::loopback(0)).await?;
         let address = listener.local_addr()?;
         let gate = self.traffic.gates.add(None);
-        tasks.spawn(accept_loop(listener, gate, Door::Agent(agent), Arc::clone(self)).boxed());
+        tasks.spawn(accept_loop(listener, gate, Proxy::Agent(agent), Arc::clone(self)).boxed());
         Ok(address)
     }
 
@@ -218,7 +218,7 @@ impl Routes {
         self.has_kms_call.load(Ordering::Relaxed)
     }
 
-    /// Sends the calls at the front door through an agent from now on.
+    /// Sends the calls at the shared endpoint through an agent from now on.
     pub(crate) fn put_in_front(&self, agent: SocketAddr) {
         self.agent.get_or_init(|| agent);
     }
@@ -249,13 +249,13 @@ impl Routes {
 
     /// Answers a request: with the Region's response, or in the form of AWS for a client of that service. `None` closes
     /// the connection without an answer.
-    async fn answer(&self, door: &Door, request: Request<Incoming>, is_tls: bool) -> Option<Response<Bytes>> {
+    async fn answer(&self, proxy: &Proxy, request: Request<Incoming>, is_tls: bool) -> Option<Response<Bytes>> {
         let (mut head, body) = request.into_parts();
         let body = match read(body).await {
             Ok(body) => body,
             Err(error) => return Some(refusal(&head, error)),
         };
-        if !matches!(door, Door::Region(_)) && control::is_for_control(&head) {
+        if !matches!(proxy, Proxy::Region(_)) && control::is_for_control(&head) {
             return Some(self.control(&head, &body).boxed().await);
         }
         if self.tls.is_some() && !is_tls {
@@ -273,26 +273,27 @@ impl Routes {
             self.has_kms_call.store(true, Ordering::Relaxed);
         }
 
-        let through_agent = self.agent.get().filter(|_| matches!(door, Door::Front)).map(|agent| Door::Agent(*agent));
-        let answer = self.pass_on(through_agent.as_ref().unwrap_or(door), &mut head, body.clone()).await?;
+        let through_agent =
+            self.agent.get().filter(|_| matches!(proxy, Proxy::Shared)).map(|agent| Proxy::Agent(*agent));
+        let answer = self.pass_on(through_agent.as_ref().unwrap_or(proxy), &mut head, body.clone()).await?;
         self.hints.look_at(&head, &body, &answer, &self.regions.borrow());
         Some(answer)
     }
 
     /// Sends a call of the AWS API to its Region or to the agent, unless a fault strikes it.
-    async fn pass_on(&self, door: &Door, head: &mut Parts, body: Bytes) -> Option<Response<Bytes>> {
-        let route = self.choose(door, head)?;
+    async fn pass_on(&self, proxy: &Proxy, head: &mut Parts, body: Bytes) -> Option<Response<Bytes>> {
+        let route = self.choose(proxy, head)?;
 
         let record = &self.traffic.record;
-        let leg = match door {
-            Door::Front => Leg::ToFrontDoor,
-            Door::Region(_) => Leg::ToRegion,
-            Door::Agent(agent) => {
+        let leg = match proxy {
+            Proxy::Shared => Leg::ToSharedEndpoint,
+            Proxy::Region(_) => Leg::ToRegion,
+            Proxy::Agent(agent) => {
                 let entry = record.begin(&route.region, false, || aws::arrival(Leg::ToAgent, head, &body));
                 if let Some(index) = entry.index {
                     head.headers.insert(aws::CALL_HEADER, index.into());
                 }
-                let answer = self.forward(door, *agent, head, body).await;
+                let answer = self.forward(proxy, *agent, head, body).await;
                 entry.answer(answer.as_ref());
                 return answer;
             }
@@ -301,12 +302,12 @@ impl Routes {
         let strikes = self.traffic.strike(&route.region, aws::operation_of(head, &body));
         let entry = record.begin(&route.region, !strikes.is_empty(), || aws::arrival(leg, head, &body));
         let answer = match strikes.wait().await {
-            None | Some(Effect::Delay { .. }) => self.forward(door, route.api, head, body).await,
+            None | Some(Effect::Delay { .. }) => self.forward(proxy, route.api, head, body).await,
             Some(Effect::Throttle) => Some(refusal(head, WireError::Throttled)),
             Some(Effect::Fail { error }) => Some(error.response(head)),
             Some(Effect::Silence) => None,
             Some(Effect::LoseAnswers) => {
-                self.forward(door, route.api, head, body).await;
+                self.forward(proxy, route.api, head, body).await;
                 None
             }
         };
@@ -315,8 +316,8 @@ impl Routes {
     }
 
     /// Sends a request to a node or the agent. A dead node gives no answer, and a frozen one lets the request wait.
-    async fn forward(&self, door: &Door, address: SocketAddr, head: &Parts, body: Bytes) -> Option<Response<Bytes>> {
-        let scheme = if self.tls.is_some() && !matches!(door, Door::Agent(_)) { "https" } else { "http" };
+    async fn forward(&self, proxy: &Proxy, address: SocketAddr, head: &Parts, body: Bytes) -> Option<Response<Bytes>> {
+        let scheme = if self.tls.is_some() && !matches!(proxy, Proxy::Agent(_)) { "https" } else { "http" };
         let Some(readdressed) = readdress(head.clone(), scheme, address) else {
             return Some(refusal(head, WireError::MalformedHttpRequest));
         };
@@ -325,13 +326,13 @@ impl Routes {
         timeout(SILENCE_MAX, response).await.ok()?.ok()
     }
 
-    /// Returns the Region of the door. At the front door, returns the requested Region, or if that does not exist the
+    /// Returns the Region of the proxy. At the shared endpoint, returns the requested Region, or if that does not exist the
     /// first running one, which answers with AWS's error.
-    fn choose(&self, door: &Door, head: &Parts) -> Option<Route> {
+    fn choose(&self, proxy: &Proxy, head: &Parts) -> Option<Route> {
         let regions = self.regions.borrow();
         let named = |wanted: &str| regions.iter().find(|route| route.region.as_str() == wanted);
-        if let Door::Region(door) = door {
-            return named(door.as_str()).cloned();
+        if let Proxy::Region(proxy) = proxy {
+            return named(proxy.as_str()).cloned();
         }
         let requested = scope::region_of(&head.headers, head.uri.query()).and_then(|wanted| named(&wanted));
         requested.or_else(|| regions.iter().find(|route| route.state == ProcessState::Running)).cloned()

@@ -1,9 +1,9 @@
-//! The file of the open piece. An append is either durable or has no effect.
+//! The file of the open segment. An append is either durable or has no effect.
 
 use super::journal::Journal;
 use super::taken::{self, Remains};
 use crate::log_files::plain_file;
-use crate::{LogName, Piece, Volume, VolumeFile};
+use crate::{LogName, Segment, Volume, VolumeFile};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -12,8 +12,8 @@ use std::thread::{self, JoinHandle};
 const STACK_BYTES: usize = 128 * 1024;
 
 #[derive(Debug)]
-pub(super) struct PieceFile {
-    piece: Piece,
+pub(super) struct SegmentFile {
+    segment: Segment,
     file: Box<dyn VolumeFile>,
     /// The same file, for the thread that syncs it.
     second: Arc<Mutex<Box<dyn VolumeFile>>>,
@@ -31,30 +31,30 @@ pub(super) struct PieceFile {
 
 /// The error of an append to a file that another program has deleted, renamed or truncated.
 #[derive(Debug, thiserror::Error)]
-#[error("another program has taken the file of the open piece")]
+#[error("another program has taken the file of the open segment")]
 pub(super) struct Taken;
 
-impl PieceFile {
-    /// Opens the file of a piece. Keeps its first `synced` bytes and continues with those from the journal.
+impl SegmentFile {
+    /// Opens the file of a segment. Keeps its first `synced` bytes and continues with those from the journal.
     pub(super) fn open(
         volume: &dyn Volume,
         log: &LogName,
-        piece: Piece,
+        segment: Segment,
         synced: u64,
         journaled: Vec<u8>,
     ) -> io::Result<Self> {
-        let name = plain_file(log.region(), piece);
+        let name = plain_file(log.region(), segment);
         let (file, second) = (volume.open_or_create(&name)?, Arc::new(Mutex::new(volume.open_or_create(&name)?)));
         // A killed writer may have left bytes that are only in the page cache. They are read like any others, so the file
         // must be synced before the head file names its end.
         let dirty = !journaled.is_empty() || file.length()? > 0 || synced > 0;
         // The file's name must be durable before its content counts as durable.
         volume.sync_names()?;
-        Ok(Self { piece, file, second, syncing: None, synced, journaled, dirty, ends_line: false })
+        Ok(Self { segment, file, second, syncing: None, synced, journaled, dirty, ends_line: false })
     }
 
-    pub(super) const fn piece(&self) -> Piece {
-        self.piece
+    pub(super) const fn segment(&self) -> Segment {
+        self.segment
     }
 
     /// Returns the length that is durable here or in the journal.
@@ -62,9 +62,9 @@ impl PieceFile {
         self.synced + length(&self.journaled)
     }
 
-    /// Returns the piece that would follow this one on the same day.
-    pub(super) fn next_piece(&self) -> Piece {
-        Piece { day: self.piece.day, start: self.piece.start + self.end() }
+    /// Returns the segment that would follow this one on the same day.
+    pub(super) fn next_segment(&self) -> Segment {
+        Segment { day: self.segment.day, start: self.segment.start + self.end() }
     }
 
     /// Appends bytes and makes them durable, in the journal if they fit. After an error the end is unchanged.
@@ -103,17 +103,17 @@ impl PieceFile {
     }
 
     /// Continues in a new file with the records that can still be read. Returns whether those are all; otherwise this is
-    /// the next piece from now on. `mark` is the last sequence number.
+    /// the next segment from now on. `mark` is the last sequence number.
     pub(super) fn replace(&mut self, volume: &dyn Volume, log: &LogName, mark: u64) -> io::Result<bool> {
         // Nothing depends on that sync any more, but its thread must not store a position in the former file later.
         self.await_sync().unwrap_or_default();
         let remains = Remains { file: &*self.file, synced: self.synced, journaled: &self.journaled };
-        let next = Piece { start: self.piece.start + self.synced, ..self.piece };
-        let [name, next_name] = [self.piece, next].map(|piece| plain_file(log.region(), piece));
+        let next = Segment { start: self.segment.start + self.synced, ..self.segment };
+        let [name, next_name] = [self.segment, next].map(|segment| plain_file(log.region(), segment));
         let is_whole = taken::replace(volume, [&name, &next_name], &remains, mark)?;
 
-        let (piece, synced) = if is_whole { (self.piece, self.end()) } else { (next, length(&self.journaled)) };
-        *self = Self { ends_line: true, ..Self::open(volume, log, piece, synced, Vec::new())? };
+        let (segment, synced) = if is_whole { (self.segment, self.end()) } else { (next, length(&self.journaled)) };
+        *self = Self { ends_line: true, ..Self::open(volume, log, segment, synced, Vec::new())? };
         Ok(is_whole)
     }
 
@@ -148,7 +148,7 @@ impl PieceFile {
 
     fn await_sync(&mut self) -> io::Result<()> {
         let Some((thread, bytes)) = self.syncing.take() else { return Ok(()) };
-        let synced = thread.join().unwrap_or_else(|_| Err(io::Error::other("the sync of the open piece panicked")));
+        let synced = thread.join().unwrap_or_else(|_| Err(io::Error::other("the sync of the open segment panicked")));
         synced.inspect_err(|_| self.dirty = true)?;
         self.synced += length(self.journaled.drain(..bytes).as_slice());
         Ok(())

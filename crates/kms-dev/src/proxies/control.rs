@@ -1,4 +1,4 @@
-//! The front door's own paths: `/readyz`, and below `/_meridian/` the faults for tests in any language.
+//! The shared endpoint's own paths: `/readyz`, and below `/_meridian/` the faults for tests in any language.
 //!
 //! They need no credentials, so a web page must not reach them. A browser cannot send a POST with the type of JSON to another
 //! origin without asking first, and it is never allowed to. It also marks each POST with `Origin`, which covers a page

@@ -1,4 +1,4 @@
-//! Pieces within a day: how they are closed, and that readers and a start after a power cut see one log.
+//! Segments within a day: how they are closed, and that readers and a start after a power cut see one log.
 
 use crate::fixture::{DAY, DAY_ONE, Node, append, decrypt, number, wait_until};
 use flate2::{Compression, GzBuilder};
@@ -11,19 +11,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Holds three records.
-const PIECE_BYTES: u64 = 2_500;
+const SEGMENT_BYTES: u64 = 2_500;
 
-/// Returns a node that closes a piece after a few records, and compresses it.
+/// Returns a node that closes a segment after a few records, and compresses it.
 pub(crate) fn node() -> Node {
     let mut node = Node::new();
-    node.options.piece_bytes = Some(PIECE_BYTES);
+    node.options.segment_bytes = Some(SEGMENT_BYTES);
     node.options.compress_closed_days = true;
     node
 }
 
-/// Waits until every closed piece is compressed and has its summary.
+/// Waits until every closed segment is compressed and has its summary.
 pub(crate) fn wait_until_closed(node: &Node) {
-    wait_until("closed pieces are compressed", || {
+    wait_until("closed segments are compressed", || {
         let names = node.volume.names().unwrap();
         let count = |suffix: &str| names.iter().filter(|name| name.ends_with(suffix)).count();
         count(".jsonl") == 1 && count(".summary") == count(".zst") + count(".gz")
@@ -53,7 +53,7 @@ fn written(node: &Node) -> Vec<Found> {
 #[test]
 fn readers_see_the_same_records_at_the_same_positions_as_in_whole_days() {
     let mut in_days = Node::new();
-    in_days.options.piece_bytes = Some(u64::MAX);
+    in_days.options.segment_bytes = Some(u64::MAX);
     let expected = written(&in_days);
     let node = node();
     assert_eq!(written(&node), expected);
@@ -61,8 +61,8 @@ fn readers_see_the_same_records_at_the_same_positions_as_in_whole_days() {
     let log = node.open();
     wait_until_closed(&node);
     let files = node.files();
-    assert_eq!((in_days.files().pieces().len(), files.days().len()), (3, 3));
-    assert!(files.pieces().len() > 9, "{:?}", files.pieces());
+    assert_eq!((in_days.files().segments().len(), files.days().len()), (3, 3));
+    assert!(files.segments().len() > 9, "{:?}", files.segments());
 
     let all = found(&node);
     assert_eq!(all[..expected.len()], expected);
@@ -85,7 +85,7 @@ fn readers_see_the_same_records_at_the_same_positions_as_in_whole_days() {
 #[test]
 fn days_that_an_earlier_version_has_compressed_get_summaries() {
     let node = Node::written("eu-west-1", 30);
-    let closed = node.files().pieces()[0];
+    let closed = node.files().segments()[0];
     let name = node.files().name(closed);
     node.volume.put(&format!("{name}.gz"), &gzip_day(&node.volume.read(&name).unwrap()));
     node.volume.remove(&name).unwrap();
@@ -111,23 +111,23 @@ fn gzip_day(day: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn a_missing_piece_and_an_edited_one_are_findings_that_name_the_place() {
+fn a_missing_segment_and_an_edited_one_are_findings_that_name_the_place() {
     let mut node = node();
     node.options.compress_closed_days = false;
     written(&node);
-    let piece = node.files().pieces()[2];
-    let name = node.files().name(piece);
+    let segment = node.files().segments()[2];
+    let name = node.files().name(segment);
     let text = String::from_utf8(node.volume.read(&name).unwrap()).unwrap();
 
     node.volume.put(&name, text.replacen("alice", "alike", 1).as_bytes());
     let findings: Vec<String> = node.verify().findings.iter().map(ToString::to_string).collect();
-    assert_eq!(findings, [format!("2026-11-22.offset-{:015} line 1: record 7 was edited", piece.start)]);
+    assert_eq!(findings, [format!("2026-11-22.offset-{:015} line 1: record 7 was edited", segment.start)]);
 
     node.volume.remove(&name).unwrap();
     assert!(node.verify().findings[0].to_string().ends_with("record 7 is missing, up to record 9"));
 }
 
-/// Appends across several pieces and midnight until a step fails. Returns the acknowledged records.
+/// Appends across several segments and midnight until a step fails. Returns the acknowledged records.
 fn run(node: &Node) -> Vec<(u64, Head)> {
     let log = match AuditLog::open(node.ports(), node.log.clone(), &node.options) {
         Ok(log) => log,
@@ -143,7 +143,7 @@ fn run(node: &Node) -> Vec<(u64, Head)> {
             acknowledged.push((number, head));
         }
         // Waiting keeps the steps of the two threads apart, so that each of them gets its power cut.
-        wait_until("the closed piece is compressed", || {
+        wait_until("the closed segment is compressed", || {
             node.volume
                 .names()
                 .ok()
@@ -154,7 +154,7 @@ fn run(node: &Node) -> Vec<(u64, Head)> {
 }
 
 #[test]
-fn a_power_cut_at_any_step_of_closing_a_piece_loses_no_acknowledged_record() {
+fn a_power_cut_at_any_step_of_closing_a_segment_loses_no_acknowledged_record() {
     for journal_bytes in [0, 4 * 1024] {
         let node = || {
             let mut node = node();
@@ -163,7 +163,7 @@ fn a_power_cut_at_any_step_of_closing_a_piece_loses_no_acknowledged_record() {
         };
         let whole = node();
         assert_eq!(run(&whole).len(), 9);
-        assert!(whole.files().pieces().len() >= 4 && whole.volume.steps() > 90, "{}", whole.volume.steps());
+        assert!(whole.files().segments().len() >= 4 && whole.volume.steps() > 90, "{}", whole.volume.steps());
 
         for step in 0..whole.volume.steps() {
             let node = node();
@@ -179,7 +179,7 @@ fn a_power_cut_at_any_step_of_closing_a_piece_loses_no_acknowledged_record() {
     }
 }
 
-/// Starts again. Every acknowledged record must exist once, and the closing of every piece must be completed.
+/// Starts again. Every acknowledged record must exist once, and the closing of every segment must be completed.
 fn check(node: &Node, acknowledged: &[(u64, Head)], what: &str) {
     let mut node = node.clone();
     node.options.known_heads = acknowledged.iter().map(|(_, head)| *head).collect();
@@ -197,13 +197,13 @@ fn check(node: &Node, acknowledged: &[(u64, Head)], what: &str) {
 }
 
 #[test]
-fn a_mirrors_copy_in_pieces_continues_after_a_power_cut_at_any_step() {
+fn a_mirrors_copy_in_segments_continues_after_a_power_cut_at_any_step() {
     let source = Node::written("eu-west-1", 10);
     let all: Vec<String> = found(&source).into_iter().map(|found| found.text).collect();
     // Returns how many records are stored.
     let run = |volume: &MemoryVolume, known: usize| {
         let Ok(mut copy) = LogCopy::open(Arc::new(volume.clone()), source.log.clone()) else { return known };
-        copy.close_pieces_at(1_500);
+        copy.close_segments_at(1_500);
         let stored = |copy: &LogCopy| copy.head().map_or(0, |head| usize::try_from(head.sequence).unwrap());
         assert!(stored(&copy) >= known, "{} of {known} records are left", stored(&copy));
         all[stored(&copy)..].chunks(2).try_for_each(|page| copy.append(page)).unwrap_or_default();
@@ -211,7 +211,7 @@ fn a_mirrors_copy_in_pieces_continues_after_a_power_cut_at_any_step() {
     };
     let whole = MemoryVolume::new();
     assert_eq!(run(&whole, 0), all.len());
-    assert!(source.on(whole.clone()).files().pieces().len() > 4);
+    assert!(source.on(whole.clone()).files().segments().len() > 4);
 
     for step in 0..whole.steps() {
         for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced].into_iter().chain((0..6).map(PowerCut::Tears)) {
