@@ -1,5 +1,5 @@
 # The image of a node: docker build -f deploy/Dockerfile -t meridian .
-# docs/containers.md describes it. Both base images must be of the same Debian release.
+# docs/install.md#run-the-container-image describes it. Both base images must be of the same Debian release.
 ARG RUST_IMAGE=rust:1.100.1-bookworm
 ARG DEBIAN_IMAGE=debian:bookworm-slim
 
@@ -43,7 +43,7 @@ RUN programs="/usr/bin/meridian /bin/tar /bin/sleep" \
 FROM scratch
 COPY --from=files /image /
 USER 65532:65532
-# The founding node keeps the members of the cluster here, for the loss of its data volume.
+# The bootstrapping node keeps the members of the cluster here, for the loss of its data volume.
 ENV CACHE_DIRECTORY=/var/backups/meridian
 EXPOSE 8700 8710 8720 8730
 HEALTHCHECK --interval=5s --timeout=5s --start-period=1m CMD ["/usr/bin/meridian", "health"]

@@ -1,5 +1,5 @@
 # Three Regions on this machine, behind one endpoint: docker compose -f deploy/compose.yaml up -d --wait
-# docs/containers.md shows how to use them.
+# examples/compose.md shows how to use them.
 name: meridian
 
 x-hardened: &hardened

@@ -1,4 +1,4 @@
-"""A preprocessor for mdBook. It adds pages from the root of the repository, and adapts the links to the site."""
+"""A preprocessor for mdBook. It appends the examples and the change log, and adapts the links to the site."""
 
 import json
 import posixpath
@@ -11,10 +11,12 @@ from typing import Any
 LINK = re.compile(r"\[([^\]]+)\]\(([^)#:\s]+)(#[^)]*)?\)")
 # Files outside `docs` that become pages, each with its title and its place on the site.
 ADDED = {
-    "CHANGELOG.md": ("Change log", "changelog.md"),
     "examples/README.md": ("Examples", "examples.md"),
-    "ARCHITECTURE.md": ("Architecture", "architecture.md"),
-    "CONTRIBUTING.md": ("Contributing", "contributing.md"),
+    "examples/compose.md": ("Three Regions with Compose", "examples/compose.md"),
+    "examples/s3.md": ("Encrypted S3 buckets", "examples/s3.md"),
+    "examples/tools.md": ("Vault, cosign, sops and Cloud Custodian", "examples/tools.md"),
+    "examples/standby.md": ("A Region with a standby machine", "examples/standby.md"),
+    "CHANGELOG.md": ("Change log", "changelog.md"),
 }
 
 
@@ -22,8 +24,11 @@ def place_on_site(path: str) -> str | None:
     """Returns where the site has a file of the repository."""
     if path in ADDED:
         return ADDED[path][1]
+    # The decisions are for contributors, so SUMMARY.md does not list them.
+    if not path.startswith("docs/") or path.startswith("docs/adr"):
+        return None
     # mdBook renames README.md, but not the links to it.
-    return re.sub(r"README[.]md$", "index.md", path.removeprefix("docs/")) if path.startswith("docs/") else None
+    return re.sub(r"README[.]md$", "index.md", path.removeprefix("docs/"))
 
 
 def adapt(link: re.Match[str], source: str, page: str) -> str:
@@ -54,5 +59,6 @@ def added_chapter(root: Path, source: str) -> dict[str, Any]:
 if __name__ == "__main__" and len(sys.argv) == 1:
     context, book = json.load(sys.stdin)
     adapt_all(book["items"])
-    book["items"] += [{"PartTitle": "The project"}, *(added_chapter(Path(context["root"]), it) for it in ADDED)]
+    book["items"].append({"PartTitle": "Examples and changes"})
+    book["items"] += [added_chapter(Path(context["root"]), source) for source in ADDED]
     json.dump(book, sys.stdout)

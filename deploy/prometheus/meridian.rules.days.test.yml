@@ -43,7 +43,7 @@ tests:
           - exp_labels: {severity: warning, job: meridian, instance: us}
             exp_annotations:
               summary: "the last backup of us is 2d 1h 0m 0s old"
-              description: "If the Region loses its disk now, keys that only it has are lost since then. Check the timer meridian-backup@REGION and its log."
+              description: "The Region has written neither a backup file nor a full backup to its folder since then. Check the folder, and the timer meridian-backup@REGION."
               runbook: "docs/backups.md#back-up-every-day"
       - eval_time: 49h
         alertname: MeridianNoBackup
@@ -53,3 +53,21 @@ tests:
               summary: "2 keys exist in eu only, and in no backup"
               description: "They are lost with the Region's disk. `meridian backup --help` shows how to make a backup."
               runbook: "docs/backups.md#keep-a-backup-folder"
+  - name: a stopped timer beside a backup folder that works
+    interval: 1h
+    input_series:
+      - {series: 'meridian_backup_age_seconds{job="meridian", instance="us"}', values: "60x60"}
+      - {series: 'meridian_backup_series_age_seconds{job="meridian", instance="us"}', values: "0+3600x60"}
+      # This Region has never had a timer.
+      - {series: 'meridian_backup_series_age_seconds{job="meridian", instance="eu"}', values: "-1x60"}
+    alert_rule_test:
+      - {eval_time: 47h, alertname: MeridianDailyBackupStopped}
+      - {eval_time: 49h, alertname: MeridianBackupOld}
+      - eval_time: 49h
+        alertname: MeridianDailyBackupStopped
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us}
+            exp_annotations:
+              summary: "the last daily backup file of us is 2d 1h 0m 0s old"
+              description: "If the Region loses its disk together with its backup folder, later keys are lost. Check the timer meridian-backup@REGION."
+              runbook: "docs/backups.md#back-up-every-day"

@@ -34,8 +34,8 @@ tests:
           - exp_labels: {severity: warning, instance: us, principal: job, cause: workers}
             exp_annotations:
               summary: "us throttles job (workers)"
-              description: "The caller sends more than its turns or its account's rate quota allow."
-              runbook: "docs/alerts.md#a-caller-is-throttled"
+              description: "The caller sends more than fair queuing or its account's rate quota allows."
+              runbook: "docs/health.md#a-caller-is-throttled"
   - name: a backup folder that fails, and one that waits for a restore
     interval: 30s
     input_series:
@@ -68,7 +68,7 @@ tests:
           - exp_labels: {severity: warning, job: meridian, instance: us}
             exp_annotations:
               summary: "the backup folder of us has changes that its store lacks"
-              description: "The Region has lost its disk or runs on an older copy. Run `meridian restore` with the folder."
+              description: "The Region has lost its disk or runs on a rolled-back store. Run `meridian restore` with the folder."
               runbook: "docs/health.md#incomplete"
   - name: a Region whose clock is ahead
     interval: 30s
@@ -84,7 +84,7 @@ tests:
             exp_annotations:
               summary: "the clocks of us and eu-west-1 differ by 90 s"
               description: "Check the time synchronisation of both. If they differ by more than five minutes, one of them refuses correctly signed requests."
-              runbook: "docs/clocks.md#monitoring"
+              runbook: "docs/health.md#clock"
   - name: a dead Region and a cluster without a leader
     interval: 30s
     input_series:
@@ -107,7 +107,7 @@ tests:
             exp_annotations:
               summary: "the control log has no leader"
               description: "Cryptography still works in every Region. Replication, rotation, promotion and other shared changes need a majority of Regions."
-              runbook: "docs/outages.md"
+              runbook: "docs/majority.md"
       - eval_time: 6m
         alertname: MeridianPeerUnreachable
         exp_alerts:
@@ -115,7 +115,7 @@ tests:
             exp_annotations:
               summary: "eu does not reach Region us-east-1"
               description: "If the Region itself answers, check the network between the two."
-              runbook: "docs/alerts.md#two-regions-do-not-reach-each-other"
+              runbook: "docs/health.md#two-regions-do-not-reach-each-other"
   - name: a Region whose target vanishes, beside a cluster whose dead Region keeps its target
     interval: 30s
     input_series:
@@ -138,7 +138,7 @@ tests:
             exp_annotations:
               summary: "Region us-east-1 has no target, and no other Region reaches it"
               description: "In Kubernetes, the Region has no running pod. The other Regions still work; `meridian status` shows how many more can fail."
-              runbook: "docs/alerts.md#a-region-has-no-target"
+              runbook: "docs/health.md#a-region-has-no-target"
   - name: the last target vanishes
     interval: 30s
     input_series:
@@ -152,7 +152,7 @@ tests:
             exp_annotations:
               summary: "Prometheus has no target of any Region"
               description: "No Region has a running pod, or Prometheus does not discover them. No other alert can fire."
-              runbook: "docs/alerts.md#a-region-has-no-target"
+              runbook: "docs/health.md#a-region-has-no-target"
   - name: a deletion is scheduled and cancelled
     interval: 30s
     input_series:
@@ -166,8 +166,8 @@ tests:
           - exp_labels: {severity: warning, job: meridian, instance: us}
             exp_annotations:
               summary: "2 keys in us are scheduled for deletion"
-              description: "After its date, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
-              runbook: "docs/compromised-key.md#cancel-a-deletion"
+              description: "Once its deletion is due, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
+              runbook: "docs/theft.md#cancel-a-deletion"
       - {eval_time: 6m, alertname: MeridianKeyDeletionScheduled}
   - name: a key is unlocked after two minutes, and its node restarts
     interval: 1m
@@ -183,7 +183,7 @@ tests:
             exp_annotations:
               summary: "an operator has unlocked a key in us"
               description: "`meridian keys unlock` has replaced the key's policy by its account's default policy. The audit log names the operator and the key."
-              runbook: "docs/security.md#unlock-a-key"
+              runbook: "docs/access.md#unlock-a-key"
       - {eval_time: 61m, alertname: MeridianKeyUnlocked, exp_alerts: *unlocked}
       - {eval_time: 62m, alertname: MeridianKeyUnlocked}
   - name: keys whose primary Region is cut off
@@ -220,7 +220,7 @@ tests:
             exp_annotations:
               summary: "ap is 1000 changes behind"
               description: "It cannot be promoted until it has caught up, and answers KeyUnavailableException for material that it lacks."
-              runbook: "docs/alerts.md#a-region-is-behind"
+              runbook: "docs/health.md#a-region-is-behind"
       - eval_time: 5m
         alertname: MeridianReplicationSlow
         exp_alerts:
@@ -228,7 +228,7 @@ tests:
             exp_annotations:
               summary: "keys have waited for Region ap-southeast-1 for more than a minute"
               description: "It is down, or has not installed new material. meridian_key_replication_lag_milliseconds has the keys, and `meridian keys describe KEY` shows what each waits for."
-              runbook: "docs/alerts.md#a-region-is-behind"
+              runbook: "docs/health.md#a-region-is-behind"
       - eval_time: 5m
         alertname: MeridianRotationHeldUp
         exp_alerts:
@@ -236,7 +236,7 @@ tests:
             exp_annotations:
               summary: "a rotation has been in progress for more than an hour"
               description: "A Region that holds the key is down. Wait for it, or exclude it with `meridian rotation activate KEY --without REGION`."
-              runbook: "docs/alerts.md#a-rotation-waits"
+              runbook: "docs/health.md#a-rotation-waits"
   - name: volumes that fill up, and others that do not
     interval: 30s
     input_series:
@@ -275,6 +275,21 @@ tests:
               summary: "the data volume of us has only 512MiB left"
               description: "Enlarge the volume, or archive or expire old audit records. A Region with a full volume refuses every request, and a full mirror stores no more records."
               runbook: "docs/health.md#a-volume-is-filling-up"
+  - name: a certificate without its key
+    interval: 30s
+    input_series:
+      - {series: 'meridian_reload_failed{job="meridian", instance="us"}', values: "0 1x4 0x20"}
+      - {series: 'meridian_reload_failed{job="meridian", instance="eu"}', values: "0 1x25"}
+    alert_rule_test:
+      - eval_time: 7m
+        alertname: MeridianReloadFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: eu}
+            exp_annotations:
+              summary: "eu cannot use a file of its configuration"
+              description: "The node serves with the file's former contents, but may not start again. `meridian status` names the file."
+              runbook: "docs/health.md#a-reload-has-failed"
+
   - name: a store or an audit log in trouble
     interval: 30s
     input_series:
@@ -304,7 +319,7 @@ tests:
             exp_annotations:
               summary: "another program has deleted, renamed or truncated the audit file of us"
               description: "The Region continues in a new file. `meridian audit verify` shows whether records are missing."
-              runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
+              runbook: "docs/health.md#an-audit-file-is-missing-or-damaged"
       - eval_time: 2m
         alertname: MeridianAuditRefusesRequests
         exp_alerts:
@@ -320,7 +335,7 @@ tests:
             exp_annotations:
               summary: "the store of eu has failed"
               description: "Its disk is full or failing, or its data cannot be read; ReportFault in the audit log has the cause. Repair the disk and restart the node. The other Regions still work."
-              runbook: "docs/alerts.md#a-store-has-failed"
+              runbook: "docs/health.md#a-store-has-failed"
       - eval_time: 2m
         alertname: MeridianAuditGap
         exp_alerts:
@@ -328,7 +343,7 @@ tests:
             exp_annotations:
               summary: "eu has answered 7 requests without a record"
               description: "This is allowed by danger_go_on in its configuration. A signed gap record will have their number."
-              runbook: "docs/alerts.md#requests-were-not-recorded"
+              runbook: "docs/health.md#requests-were-not-recorded"
       - eval_time: 2m
         alertname: MeridianAuditQueueLong
         exp_alerts:
@@ -336,7 +351,7 @@ tests:
             exp_annotations:
               summary: "4000 audit records are waiting in us"
               description: "The disk is too slow for the number of requests. With more than 4,096 waiting records, requests are refused."
-              runbook: "docs/alerts.md#requests-are-slow"
+              runbook: "docs/health.md#requests-are-slow"
       - {eval_time: 2m, alertname: MeridianAuditRetentionFailing}
       - eval_time: 4m
         alertname: MeridianAuditRetentionFailing
@@ -345,7 +360,7 @@ tests:
             exp_annotations:
               summary: "us cannot archive or delete old audit records"
               description: "The audit log keeps growing. The node's log has the cause, such as an archive that is full or not mounted."
-              runbook: "docs/alerts.md#old-audit-records-are-not-removed"
+              runbook: "docs/health.md#audit-retention"
       - {eval_time: 30s, alertname: MeridianAuditDayDamaged}
       - eval_time: 2m
         alertname: MeridianAuditDayDamaged
@@ -354,7 +369,7 @@ tests:
             exp_annotations:
               summary: "the audit log of 2026-11-23 in eu is damaged"
               description: "Events and key metrics lack what cannot be read. `meridian audit verify` shows what is missing. Put a copy of the file back and restart the node."
-              runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
+              runbook: "docs/health.md#an-audit-file-is-missing-or-damaged"
   - name: requests that fail, are slow, or are denied
     interval: 30s
     input_series:
@@ -372,7 +387,7 @@ tests:
             exp_annotations:
               summary: "10% of the requests to us fail with server errors"
               description: "The node's log has the causes."
-              runbook: "docs/alerts.md#requests-fail"
+              runbook: "docs/health.md#requests-fail"
       - eval_time: 15m
         alertname: MeridianSlow
         exp_alerts:
@@ -380,7 +395,7 @@ tests:
             exp_annotations:
               summary: "the p99 latency of data requests to us is 497.5ms"
               description: "Cryptography itself takes microseconds. Check the disk of the audit log and the load."
-              runbook: "docs/alerts.md#requests-are-slow"
+              runbook: "docs/health.md#requests-are-slow"
       - eval_time: 15m
         alertname: MeridianManyDenials
         exp_alerts:
@@ -388,7 +403,7 @@ tests:
             exp_annotations:
               summary: "eu denies 10 requests a second"
               description: "`meridian audit search --outcome denied` shows the callers and actions; `meridian explain-access` shows the reason."
-              runbook: "docs/policies.md#why-is-this-denied"
+              runbook: "docs/access.md#why-is-this-denied"
   - name: a Region without the material of its keys
     interval: 30s
     input_series:
@@ -420,7 +435,7 @@ tests:
             exp_annotations:
               summary: "us refuses the access keys of the directory"
               description: "It has not reached a majority of Regions for longer than its lease. Principals of the principals file still have access."
-              runbook: "docs/outages.md#a-long-outage-of-the-other-regions"
+              runbook: "docs/majority.md#a-long-outage-of-the-other-regions"
       - eval_time: 1m
         alertname: MeridianImportedMaterialExpires
         exp_alerts:
@@ -428,15 +443,15 @@ tests:
             exp_annotations:
               summary: "imported material in us expires in 1d 0h 0m 0s"
               description: "The key then changes to PendingImport. Import the same material again with a later expiry."
-              runbook: "docs/alerts.md#imported-material-expires"
+              runbook: "docs/health.md#imported-material-expires"
       - eval_time: 1m
         alertname: MeridianCertificateExpires
         exp_alerts:
           - exp_labels: {severity: warning, job: meridian, instance: us, certificate: api}
             exp_annotations:
               summary: "the api certificate of us expires in 10d 0h 0m 0s"
-              description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
-              runbook: "docs/install.md#renew-certificates"
+              description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the validity of their CA, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
+              runbook: "docs/certificates.md#renew-certificates"
       - eval_time: 1m
         alertname: MeridianResidencyRefused
         exp_alerts:
@@ -444,7 +459,7 @@ tests:
             exp_annotations:
               summary: "us refuses 2 keys that a residency rule forbids there"
               description: "`meridian residency check` lists the keys and the rules."
-              runbook: "docs/residency.md#keys-that-violate-a-rule"
+              runbook: "docs/replicas.md#keys-that-violate-a-rule"
   - name: refused calls of AWS KMS beside its health checks, and scanners
     interval: 1m
     input_series:
@@ -460,7 +475,7 @@ tests:
             exp_annotations:
               summary: "us refuses 50% of the Decrypt calls of AWS KMS"
               description: "Services of AWS that use these keys fail. `meridian audit search --outcome failure` shows the causes."
-              runbook: "docs/alerts.md#requests-fail"
+              runbook: "docs/health.md#requests-fail"
   - name: short-lived certificates before and after their renewal is due
     interval: 30s
     input_series:
@@ -477,8 +492,8 @@ tests:
           - exp_labels: {severity: warning, job: meridian, instance: eu, certificate: xks}
             exp_annotations:
               summary: "the xks certificate of eu expires in 1d 0h 0m 0s"
-              description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
-              runbook: "docs/install.md#renew-certificates"
+              description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the validity of their CA, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
+              runbook: "docs/certificates.md#renew-certificates"
   - name: two clusters in one Prometheus
     interval: 30s
     input_series:
@@ -497,7 +512,7 @@ tests:
             exp_annotations:
               summary: "the control log has no leader"
               description: "Cryptography still works in every Region. Replication, rotation, promotion and other shared changes need a majority of Regions."
-              runbook: "docs/outages.md"
+              runbook: "docs/majority.md"
   - name: calls of AWS KMS that take longer than it waits
     interval: 1m
     input_series:
@@ -513,7 +528,7 @@ tests:
             exp_annotations:
               summary: "25% of the calls of AWS KMS to us take over 250 ms"
               description: "AWS KMS has failed these requests. Check the disk of the audit log and the load."
-              runbook: "docs/alerts.md#requests-are-slow"
+              runbook: "docs/health.md#requests-are-slow"
   - name: a finding that lasts
     interval: 1m
     input_series:
@@ -539,6 +554,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: orders, instance: web-1}
             exp_annotations:
-              summary: "2 uses behind the agent web-1 cannot fail over"
-              description: "They stop with their Region. `meridian agent status` on that machine names each use, its cause and the repair."
-              runbook: "docs/applications.md#know-beforehand-whether-it-can-fail-over"
+              summary: "2 uses of keys behind the agent web-1 cannot fail over"
+              description: "They stop with their Region. `meridian agent status` on that machine names each caller and key, the cause and the repair."
+              runbook: "docs/agent.md#know-beforehand-whether-it-can-fail-over"

@@ -1,6 +1,6 @@
 # The two volumes of one Region, for DRBD 9.0.18 or later. The module in Linux itself is 8.4, which has no quorum.
 # Enter your own machines and disks below, and install this file in /etc/drbd.d on all three machines.
-# DRBD does not encrypt. The addresses below are those of the WireGuard tunnel in docs/standby.md; never enter a machine's own.
+# DRBD does not encrypt. The addresses below are those of the WireGuard tunnel in examples/standby.md; never enter a machine's own.
 resource meridian {
     net {
         protocol C;

@@ -1,5 +1,5 @@
 <configuration>
-  <!-- One Region of Meridian for Pacemaker; docs/standby.md has the commands. Fencing is the cluster's own. -->
+  <!-- One Region of Meridian for Pacemaker; examples/standby.md has the commands. Fencing is the cluster's own. -->
   <resources>
     <group id="meridian">
       <meta_attributes id="meridian-options">

@@ -1,4 +1,4 @@
-# One release runs one Region. docs/containers.md has the steps.
+# One release runs one Region. docs/kubernetes.md has the steps.
 
 # The resources have the release's name, followed by nameOverride or by the alias of a dependency. fullnameOverride
 # replaces the whole name. The volumes belong to the name, so never change it for a running Region.
@@ -23,14 +23,14 @@ region: ""
 # Keys of node.toml that take precedence over the file in the Secret, such as `log: {filter: debug}`.
 settings: {}
 
-# The node's certificate is the one in existingSecret, unless one of these replaces it. The trusted authority is always
+# The node's certificate is the one in existingSecret, unless one of these replaces it. The trusted CA is always
 # ca.pem in existingSecret.
 tls:
   # A Secret with tls.crt and tls.key.
   existingSecret: ""
   certManager:
     enabled: false
-    # An issuer that signs under the cluster's authority: name, and optionally kind and group.
+    # An issuer that signs under the cluster's CA: name, and optionally kind and group.
     issuerRef: {}
     # As in node.toml. They are the certificate's identity.
     clusterId: ""
@@ -41,7 +41,7 @@ tls:
     duration: 2160h
 
 api:
-  # A Secret with tls.crt and tls.key for the AWS KMS API alone, for example from a public authority.
+  # A Secret with tls.crt and tls.key for the AWS KMS API alone, for example from a public CA.
   existingSecret: ""
   service:
     type: ClusterIP
@@ -56,10 +56,10 @@ api:
     # Also accepted, as in a Service: nodePort, loadBalancerClass, loadBalancerIP, allocateLoadBalancerNodePorts,
     # healthCheckNodePort, clusterIP, externalIPs, ipFamilies and ipFamilyPolicy.
 
-# The external key store for AWS KMS (docs/aws-services.md).
+# The external key store for AWS KMS (docs/integrations.md#keys-for-awss-own-services).
 xks:
   enabled: false
-  # A Secret with tls.crt and tls.key from a public authority. Default: the API's certificate.
+  # A Secret with tls.crt and tls.key from a public CA. Default: the API's certificate.
   existingSecret: ""
   service:
     # AWS must reach it, usually through a LoadBalancer. The further fields are as in api.service.
@@ -124,7 +124,7 @@ auditMirror:
   resources:
     requests: {cpu: 50m, memory: 64Mi}
 
-# A CronJob that copies the backup folder and the archives to a bucket (docs/sizing.md). The bucket must not be encrypted
+# A CronJob that copies the backup folder and the archives to a bucket (docs/backups.md). The bucket must not be encrypted
 # with this cluster's keys.
 bucket:
   # The Secret with an rclone.conf that has a remote named `bucket`. Without it no job runs.

@@ -3,7 +3,7 @@
 #   scrape_configs:
 #     - job_name: meridian
 #       static_configs:
-#         - targets: ["us-east-1.kms.example:8731", "eu-west-1.kms.example:8731", "ap-southeast-1.kms.example:8731"]
+#         - targets: ["us-east-1.kms.example:8730", "eu-west-1.kms.example:8730", "ap-southeast-1.kms.example:8730"]
 #
 # Targets may have further labels. If one is `region`, Prometheus renames a metric's own to `exported_region`, and
 # `label_replace` takes that back. If one Prometheus has several clusters, give each target the label `kms_cluster`.
@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: "Region {{ $labels.region }} has no target, and no other Region reaches it"
           description: "In Kubernetes, the Region has no running pod. The other Regions still work; `meridian status` shows how many more can fail."
-          runbook: "docs/alerts.md#a-region-has-no-target"
+          runbook: "docs/health.md#a-region-has-no-target"
       - alert: MeridianNoTargets
         expr: absent(up{job="meridian"})
         for: 1m
@@ -40,7 +40,7 @@ groups:
         annotations:
           summary: "Prometheus has no target of any Region"
           description: "No Region has a running pod, or Prometheus does not discover them. No other alert can fire."
-          runbook: "docs/alerts.md#a-region-has-no-target"
+          runbook: "docs/health.md#a-region-has-no-target"
       - alert: MeridianRegionUnhealthy
         expr: meridian_finding{job="meridian"} == 1
         for: 2m
@@ -56,7 +56,7 @@ groups:
         annotations:
           summary: "the control log has no leader"
           description: "Cryptography still works in every Region. Replication, rotation, promotion and other shared changes need a majority of Regions."
-          runbook: "docs/outages.md"
+          runbook: "docs/majority.md"
       - alert: MeridianPeerUnreachable
         expr: label_replace(meridian_peer_reachable{job="meridian"}, "region", "$1", "exported_region", "(.+)") == 0
         for: 2m
@@ -64,7 +64,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not reach Region {{ $labels.region }}"
           description: "If the Region itself answers, check the network between the two."
-          runbook: "docs/alerts.md#two-regions-do-not-reach-each-other"
+          runbook: "docs/health.md#two-regions-do-not-reach-each-other"
       - alert: MeridianPrimaryRegionUnreachable
         # A Region that reaches no other one would report all of them, and itself as reachable.
         expr: min by (kms_cluster, region) (label_replace(meridian_keys_with_unreachable_primary{job="meridian"}, "region", "$1", "exported_region", "(.+)") and on (kms_cluster, instance) (sum by (kms_cluster, instance) (meridian_peer_reachable{job="meridian"}) > 0)) > 0
@@ -81,7 +81,7 @@ groups:
         annotations:
           summary: "the clocks of {{ $labels.instance }} and {{ $labels.region }} differ by {{ $value }} s"
           description: "Check the time synchronisation of both. If they differ by more than five minutes, one of them refuses correctly signed requests."
-          runbook: "docs/clocks.md#monitoring"
+          runbook: "docs/health.md#clock"
       - alert: MeridianRegionBehind
         expr: max by (kms_cluster) (meridian_raft_committed_index{job="meridian"}) - on (kms_cluster) group_right meridian_raft_applied_index{job="meridian"} > 100
         for: 1m
@@ -89,7 +89,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} changes behind"
           description: "It cannot be promoted until it has caught up, and answers KeyUnavailableException for material that it lacks."
-          runbook: "docs/alerts.md#a-region-is-behind"
+          runbook: "docs/health.md#a-region-is-behind"
       - alert: MeridianUpgradeNotFinished
         expr: meridian_format_level{job="meridian"} < meridian_readable_format_level{job="meridian"}
         for: 7d
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: "the store of {{ $labels.instance }} has failed"
           description: "Its disk is full or failing, or its data cannot be read; ReportFault in the audit log has the cause. Repair the disk and restart the node. The other Regions still work."
-          runbook: "docs/alerts.md#a-store-has-failed"
+          runbook: "docs/health.md#a-store-has-failed"
   - name: meridian-keys
     rules:
       - alert: MeridianReplicationSlow
@@ -114,7 +114,7 @@ groups:
         annotations:
           summary: "keys have waited for Region {{ $labels.region }} for more than a minute"
           description: "It is down, or has not installed new material. meridian_key_replication_lag_milliseconds has the keys, and `meridian keys describe KEY` shows what each waits for."
-          runbook: "docs/alerts.md#a-region-is-behind"
+          runbook: "docs/health.md#a-region-is-behind"
       - alert: MeridianKeysBehind
         expr: meridian_keys_behind{job="meridian"} > 0
         for: 1m
@@ -129,21 +129,21 @@ groups:
         annotations:
           summary: "a rotation has been in progress for more than an hour"
           description: "A Region that holds the key is down. Wait for it, or exclude it with `meridian rotation activate KEY --without REGION`."
-          runbook: "docs/alerts.md#a-rotation-waits"
+          runbook: "docs/health.md#a-rotation-waits"
       - alert: MeridianImportedMaterialExpires
         expr: meridian_imported_material_expires_seconds{job="meridian"} < 7 * 86400
         labels: {severity: warning}
         annotations:
           summary: "imported material in {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "The key then changes to PendingImport. Import the same material again with a later expiry."
-          runbook: "docs/alerts.md#imported-material-expires"
+          runbook: "docs/health.md#imported-material-expires"
       - alert: MeridianKeyDeletionScheduled
         expr: meridian_keys_pending_deletion{job="meridian"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} keys in {{ $labels.instance }} are scheduled for deletion"
-          description: "After its date, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
-          runbook: "docs/compromised-key.md#cancel-a-deletion"
+          description: "Once its deletion is due, a key and all data that it encrypts are lost. `meridian status` shows the scheduled deletions."
+          runbook: "docs/theft.md#cancel-a-deletion"
       - alert: MeridianKeyUnlocked
         # A restart sets the gauge to 0, and must not end the alert.
         expr: time() - (max_over_time(meridian_key_unlocked_timestamp_seconds{job="meridian"}[1h]) > 0) < 3600
@@ -151,14 +151,14 @@ groups:
         annotations:
           summary: "an operator has unlocked a key in {{ $labels.instance }}"
           description: "`meridian keys unlock` has replaced the key's policy by its account's default policy. The audit log names the operator and the key."
-          runbook: "docs/security.md#unlock-a-key"
+          runbook: "docs/access.md#unlock-a-key"
       - alert: MeridianResidencyRefused
         expr: meridian_residency_refused_keys{job="meridian"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value }} keys that a residency rule forbids there"
           description: "`meridian residency check` lists the keys and the rules."
-          runbook: "docs/residency.md#keys-that-violate-a-rule"
+          runbook: "docs/replicas.md#keys-that-violate-a-rule"
   - name: meridian-audit
     rules:
       - alert: MeridianAuditRefusesRequests
@@ -200,7 +200,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has answered {{ $value }} requests without a record"
           description: "This is allowed by danger_go_on in its configuration. A signed gap record will have their number."
-          runbook: "docs/alerts.md#requests-were-not-recorded"
+          runbook: "docs/health.md#requests-were-not-recorded"
       - alert: MeridianAuditQueueLong
         expr: meridian_audit_queue{job="meridian"} > 2000
         for: 30s
@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: "{{ $value }} audit records are waiting in {{ $labels.instance }}"
           description: "The disk is too slow for the number of requests. With more than 4,096 waiting records, requests are refused."
-          runbook: "docs/alerts.md#requests-are-slow"
+          runbook: "docs/health.md#requests-are-slow"
       - alert: MeridianAuditMirrorBehind
         expr: meridian_audit_mirror_lag_seconds{job="meridian"} > 30
         for: 1m
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: "another program has deleted, renamed or truncated the audit file of {{ $labels.instance }}"
           description: "The Region continues in a new file. `meridian audit verify` shows whether records are missing."
-          runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
+          runbook: "docs/health.md#an-audit-file-is-missing-or-damaged"
       - alert: MeridianAuditRetentionFailing
         expr: meridian_audit_retention_failing{job="meridian"} == 1
         for: 2m
@@ -231,14 +231,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot archive or delete old audit records"
           description: "The audit log keeps growing. The node's log has the cause, such as an archive that is full or not mounted."
-          runbook: "docs/alerts.md#old-audit-records-are-not-removed"
+          runbook: "docs/health.md#audit-retention"
       - alert: MeridianAuditDayDamaged
         expr: meridian_audit_damaged_day{job="meridian"} == 1
         labels: {severity: warning}
         annotations:
           summary: "the audit log of {{ $labels.day }} in {{ $labels.instance }} is damaged"
           description: "Events and key metrics lack what cannot be read. `meridian audit verify` shows what is missing. Put a copy of the file back and restart the node."
-          runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
+          runbook: "docs/health.md#an-audit-file-is-missing-or-damaged"
   - name: meridian-requests
     rules:
       - alert: MeridianServerErrors
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail with server errors"
           description: "The node's log has the causes."
-          runbook: "docs/alerts.md#requests-fail"
+          runbook: "docs/health.md#requests-fail"
       - alert: MeridianCallerThrottled
         expr: |
           sum by (kms_cluster, instance, principal, cause) (rate(meridian_throttled_requests_total{job="meridian"}[5m])) > 1
@@ -258,8 +258,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} throttles {{ $labels.principal }} ({{ $labels.cause }})"
-          description: "The caller sends more than its turns or its account's rate quota allow."
-          runbook: "docs/alerts.md#a-caller-is-throttled"
+          description: "The caller sends more than fair queuing or its account's rate quota allows."
+          runbook: "docs/health.md#a-caller-is-throttled"
       - alert: MeridianSlow
         expr: |
           histogram_quantile(0.99, sum by (kms_cluster, instance, le) (rate(meridian_request_seconds_bucket{job="meridian", operation=~"Encrypt|Decrypt|GenerateDataKey"}[5m]))) > 0.25
@@ -268,7 +268,7 @@ groups:
         annotations:
           summary: "the p99 latency of data requests to {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Cryptography itself takes microseconds. Check the disk of the audit log and the load."
-          runbook: "docs/alerts.md#requests-are-slow"
+          runbook: "docs/health.md#requests-are-slow"
       - alert: MeridianXksSlow
         expr: |
           1 - sum by (kms_cluster, instance) (rate(meridian_xks_request_seconds_bucket{job="meridian", le="0.25"}[5m]))
@@ -278,7 +278,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls of AWS KMS to {{ $labels.instance }} take over 250 ms"
           description: "AWS KMS has failed these requests. Check the disk of the audit log and the load."
-          runbook: "docs/alerts.md#requests-are-slow"
+          runbook: "docs/health.md#requests-are-slow"
       - alert: MeridianXksRefused
         # By operation, so that AWS's health checks hide nothing. Unsigned requests of scanners are `Unknown`.
         expr: |
@@ -289,7 +289,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value | humanizePercentage }} of the {{ $labels.operation }} calls of AWS KMS"
           description: "Services of AWS that use these keys fail. `meridian audit search --outcome failure` shows the causes."
-          runbook: "docs/alerts.md#requests-fail"
+          runbook: "docs/health.md#requests-fail"
       - alert: MeridianManyDenials
         expr: |
           sum by (kms_cluster, instance) (rate(meridian_requests_total{job="meridian", outcome="AccessDeniedException"}[5m])) > 5
@@ -298,7 +298,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} denies {{ $value | humanize }} requests a second"
           description: "`meridian audit search --outcome denied` shows the callers and actions; `meridian explain-access` shows the reason."
-          runbook: "docs/policies.md#why-is-this-denied"
+          runbook: "docs/access.md#why-is-this-denied"
   - name: meridian-principals
     rules:
       - alert: MeridianIdentityLeaseOver
@@ -308,7 +308,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses the access keys of the directory"
           description: "It has not reached a majority of Regions for longer than its lease. Principals of the principals file still have access."
-          runbook: "docs/outages.md#a-long-outage-of-the-other-regions"
+          runbook: "docs/majority.md#a-long-outage-of-the-other-regions"
   - name: meridian-backups
     rules:
       - alert: MeridianBackupFolderFailed
@@ -333,14 +333,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the backup folder of {{ $labels.instance }} has changes that its store lacks"
-          description: "The Region has lost its disk or runs on an older copy. Run `meridian restore` with the folder."
+          description: "The Region has lost its disk or runs on a rolled-back store. Run `meridian restore` with the folder."
           runbook: "docs/health.md#incomplete"
       - alert: MeridianBackupOld
         expr: meridian_backup_age_seconds{job="meridian"} > 2 * 86400
         labels: {severity: warning}
         annotations:
           summary: "the last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
-          description: "If the Region loses its disk now, keys that only it has are lost since then. Check the timer meridian-backup@REGION and its log."
+          description: "The Region has written neither a backup file nor a full backup to its folder since then. Check the folder, and the timer meridian-backup@REGION."
+          runbook: "docs/backups.md#back-up-every-day"
+      - alert: MeridianDailyBackupStopped
+        expr: meridian_backup_series_age_seconds{job="meridian"} > 2 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "the last daily backup file of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
+          description: "If the Region loses its disk together with its backup folder, later keys are lost. Check the timer meridian-backup@REGION."
           runbook: "docs/backups.md#back-up-every-day"
       - alert: MeridianNoBackup
         expr: meridian_single_region_keys{job="meridian"} > 0 and meridian_backup_age_seconds{job="meridian"} < 0 and meridian_keys_without_backup{job="meridian"} > 0
@@ -352,6 +359,14 @@ groups:
           runbook: "docs/backups.md#keep-a-backup-folder"
   - name: meridian-certificates
     rules:
+      - alert: MeridianReloadFailed
+        expr: meridian_reload_failed{job="meridian"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use a file of its configuration"
+          description: "The node serves with the file's former contents, but may not start again. `meridian status` names the file."
+          runbook: "docs/health.md#a-reload-has-failed"
       - alert: MeridianCertificateExpires
         # A short-lived certificate is renewed when a third of its time is left.
         expr: |
@@ -360,8 +375,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
-          runbook: "docs/install.md#renew-certificates"
+          description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the validity of their CA, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
+          runbook: "docs/certificates.md#renew-certificates"
   - name: meridian-agents
     rules:
       - alert: MeridianAgentCannotFailOver
@@ -369,6 +384,6 @@ groups:
         expr: meridian_agent_uses_without_failover > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} uses behind the agent {{ $labels.instance }} cannot fail over"
-          description: "They stop with their Region. `meridian agent status` on that machine names each use, its cause and the repair."
-          runbook: "docs/applications.md#know-beforehand-whether-it-can-fail-over"
+          summary: "{{ $value }} uses of keys behind the agent {{ $labels.instance }} cannot fail over"
+          description: "They stop with their Region. `meridian agent status` on that machine names each caller and key, the cause and the repair."
+          runbook: "docs/agent.md#know-beforehand-whether-it-can-fail-over"
