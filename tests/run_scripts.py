@@ -19,6 +19,9 @@ from harness.regions import PRINCIPALS
 # Scripts that depend on timeouts of a second or two, or on many RSA keys within a request's timeout. They run last,
 # with the machine to themselves.
 TIMED = {"acceptance.agent", "acceptance.applications", "acceptance.key_spec_matrix", "acceptance.scenarios"}
+# A node generates key pairs at this nice value, and the scripts of the shared cluster need many. Other scripts get the
+# same value, or they would slow an RSA key down until its request times out.
+NICE = 5
 PRINTING = threading.Lock()
 
 # Each script with its arguments. ENDPOINT and MERIDIAN are replaced.
@@ -47,9 +50,9 @@ SCRIPTS = {
     "acceptance.key_spec_matrix": ["MERIDIAN"],
     # Runs a cluster that trusts the root of simulated enclaves.
     "acceptance.attested_calls": ["MERIDIAN"],
-    # Runs the commands of docs/s3.md with SeaweedFS and rclone.
+    # Runs the commands of examples/s3.md with SeaweedFS and rclone.
     "clients.encrypted_buckets": ["MERIDIAN"],
-    # Runs the README, docs/accounts.md and the runbooks, each with a cluster of its own.
+    # Runs the README, docs/access.md#several-accounts and the runbooks, each with a cluster of its own.
     "acceptance.runbooks": ["MERIDIAN"],
     # Checks the dashboard and alert rules in deploy/ with promtool.
     "acceptance.operations_files": ["MERIDIAN"],
@@ -57,13 +60,13 @@ SCRIPTS = {
     "acceptance.alerts": ["MERIDIAN"],
     # Runs the examples of docs/proxies.md with HAProxy and nginx.
     "acceptance.proxies": ["MERIDIAN"],
-    # Runs docs/tour.md against one endpoint of an installed cluster.
+    # Runs docs/quick-start.md against one endpoint of an installed cluster.
     "acceptance.tour": ["MERIDIAN"],
     # Runs the failover recipes of docs/applications.md against an installed cluster with a frozen Region.
     "acceptance.applications": ["MERIDIAN"],
     # Runs docs/chaos.md, and programs against the built-in scenarios.
     "acceptance.scenarios": ["MERIDIAN"],
-    # Runs the recipes of docs/emulators.md and docs/pytest.md, and the pytest plugin.
+    # Runs the recipes of docs/dev.md and docs/pytest.md, and the pytest plugin.
     "acceptance.emulators": ["MERIDIAN"],
     # Runs unchanged clients behind `meridian agent`, against an installed cluster that loses a Region.
     "acceptance.agent": ["MERIDIAN"],
@@ -91,11 +94,11 @@ SCRIPTS = {
     "acceptance.ended_access": ["MERIDIAN"],
     # Unlocks keys, announces deletions, lists operators, and keeps secrets out of records and core dumps.
     "acceptance.custody": ["MERIDIAN"],
-    # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
+    # Sets up the external key store of docs/integrations.md on an installed cluster, and calls it as AWS KMS does.
     "acceptance.xks": ["MERIDIAN"],
     # Runs the recipes of docs/migration.md with two installed clusters and SoftHSM.
     "acceptance.migration": ["MERIDIAN"],
-    # Compares docs/principals.md with what a node accepts.
+    # Compares docs/configuration.md#principalstoml with what a node accepts.
     "acceptance.principals_file": ["MERIDIAN"],
 }
 
@@ -110,12 +113,13 @@ def arguments(script, known):
     return given
 
 
-def run_in_turn(scripts, known, failed):
+def run_in_turn(scripts, known, failed, nice=0):
     """Runs scripts one after the other, until any script has failed. Prints each one's output when it has ended."""
     for script in scripts:
         if failed:
             return
-        started, command = time.monotonic(), [sys.executable, "-m", script, *arguments(script, known)]
+        started = time.monotonic()
+        command = ["nice", "-n", str(nice), sys.executable, "-m", script, *arguments(script, known)]
         # A pipe would stay open as long as any process that the script has started.
         with tempfile.TemporaryFile() as output:
             code = subprocess.run(command, stdout=output, stderr=subprocess.STDOUT).returncode
@@ -145,7 +149,7 @@ def main():
 
     with ThreadPoolExecutor(len(os.sched_getaffinity(0)) + 1) as pool:
         runs = [pool.submit(run_on_shared_cluster, shared, binary, failed)]
-        runs += [pool.submit(run_in_turn, [script], known, failed) for script in own]
+        runs += [pool.submit(run_in_turn, [script], known, failed, NICE) for script in own]
         for run in runs:
             run.result()
     run_in_turn([script for script in scripts if script in TIMED], known, failed)

@@ -60,7 +60,7 @@ step_xks() {
 }
 
 # Floods a surviving Region, and measures another account's calls and a failover. Takes 1.5 min.
-# Run it after a change of the path of a request, turns, worker threads or runtimes.
+# Run it after a change of the path of a request, fair queuing, worker threads or runtimes.
 step_floods() {
   python_environment
   step_release
@@ -116,10 +116,10 @@ step_interfaces() {
   python -m benchmarks.ways_in "$TARGET/dist/meridian"
 }
 
-# Measures a node beside Vault, for docs/performance.md.
+# Measures a node beside Vault, for docs/sizing.md#measurements.
 # Run it after a change of the path of a request. Needs Vault on the PATH.
 step_vault() {
-  command -v vault >/dev/null || { echo "vault is not on the PATH: see docs/performance.md"; return 1; }
+  command -v vault >/dev/null || { echo "vault is not on the PATH: see tests/benchmarks/README.md"; return 1; }
   command -v wrk >/dev/null || { apt-get update -qq && apt-get install -y -qq wrk; }
   python_environment
   step_dist

@@ -48,7 +48,7 @@ step_console() {
   python -m acceptance.console.demo "$TARGET/debug/meridian"
 }
 
-# Writes the pictures of docs/console.md and of the chaos report.
+# Writes the pictures of docs/monitoring.md#the-console and of the chaos report.
 step_screenshots() {
   browser
   apt-get install -y -qq --no-install-recommends fonts-inter

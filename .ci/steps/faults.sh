@@ -80,8 +80,8 @@ step_snapshots() {
   MERIDIAN_VM_ROOT=$WORK/qemu-system-x86 python -m snapshots "$TARGET/release/meridian"
 }
 
-# Replaces the nodes of clusters of released versions under load. Takes 3 min for each version, and 10
-# min for its first build.
+# Upgrades a cluster of the previous release under load, and migrates the saved clusters of earlier ones. Takes
+# 12 min, and 8 min for the first build of that release.
 # Run it after a change of a stored format, or of a message between Regions. Needs the repository's
 # history.
 step_upgrades() {

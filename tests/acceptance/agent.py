@@ -37,7 +37,7 @@ from harness.page import blocks
 from harness.regions import ACCOUNT, AP, EU, US, arn, create, replicate, session
 from harness.signed import Connection
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "applications.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "agent.md"
 HOSTS = {US: "127.0.0.2", EU: "127.0.0.3", AP: "127.0.0.4"}
 PATIENT = "--patience=10s"
 PLAIN = b"attack at dawn"
@@ -173,13 +173,13 @@ def it_sends_nothing_to_a_region_whose_certificate_it_cannot_verify_until_its_fi
         equal(agent.get("/readyz")[0], 200)
 
         (work / "trusted.pem").write_text("-----BEGIN CERTIFICATE-----\n")
-        eventually("a warning", lambda: agent.lines("the authorities cannot be read again; the former ones stay"))
+        eventually("a warning", lambda: agent.lines("the CAs cannot be read again; the former ones stay"))
         # A change gets a new connection.
         agent.client().create_key()
 
         (work / "trusted.pem").write_bytes(cluster.authority.read_bytes())
         agent.process.send_signal(signal.SIGHUP)
-        eventually("a reload", lambda: agent.lines("access keys and authorities were read again"))
+        eventually("a reload", lambda: agent.lines("access keys and CAs were read again"))
 
 
 @claim

@@ -150,7 +150,7 @@ def status_log_and_metric_name_each_use_that_would_stop():
         before = denials()
         equal(agent.status(), (1, []))
         equal({encrypt(kms, key) for key in expected}, {"ok"})
-        eventually("four warnings", lambda: len(agent.lines("a use cannot fail over")) == 4)
+        eventually("four warnings", lambda: len(agent.lines("a caller's use of a key cannot fail over")) == 4)
         code, uses = agent.status()
         equal((code, {use["key"]: use["cause"] or use["regions"] for use in uses}), (1, expected))
         equal({use["caller"] for use in uses}, {"user/grantee"})
@@ -261,7 +261,7 @@ def a_session_from_before_a_restart_is_reported_at_its_first_call():
         equal([encrypt(company.client(issued, url=agent.url), app), agent.status()[0]], ["ok", 0])
     with behind_agent(cluster.credentials()) as (agent, _, _):
         equal([encrypt(company.client(issued, url=agent.url), app), agent.metric("uses_without_failover")], ["ok", 1])
-        (warning,) = eventually("a warning", lambda: agent.lines("a use cannot fail over"))
+        (warning,) = eventually("a warning", lambda: agent.lines("a caller's use of a key cannot fail over"))
         holds("before the agent started" in warning["cause"], f"{warning}")
 
 
@@ -422,7 +422,7 @@ def home_gets_no_dry_run_of_a_use_that_cannot_leave_it():
     with behind_agent(grantee) as (agent, kms, proxies):
         for key in (single, unreplicated, granted_at_home):
             equal({encrypt(kms, key, order=str(number)) for number in range(3)}, {"ok"})
-        eventually("three warnings", lambda: len(agent.lines("a use cannot fail over")) == 3)
+        eventually("three warnings", lambda: len(agent.lines("a caller's use of a key cannot fail over")) == 3)
         equal(dry_runs(proxies[US]), set())
         equal({use["caller"] for use in agent.status()[1]}, {"user/grantee"})
         equal([dry_runs(proxies[US]), dry_runs(proxies[EU])], [{granted_at_home}, {granted_at_home, unreplicated}])

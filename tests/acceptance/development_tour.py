@@ -1,4 +1,7 @@
-"""Runs `docs/tour.md` with nothing that only Linux has: `meridian dev -- python -m acceptance.development_tour`."""
+"""Runs `docs/quick-start.md` with nothing that only Linux has.
+
+Usage: `meridian dev -- python -m acceptance.development_tour`.
+"""
 
 import os
 import sys

@@ -17,7 +17,7 @@ from harness.checks import claim, equal, eventually, fail, holds, run
 from harness.page import blocks
 from harness.scenario import ROOT, RUN_SECONDS, Shell
 
-PAGES = [ROOT / "docs" / name for name in ("dev.md", "emulators.md", "pytest.md", "seeds.md")]
+PAGES = [ROOT / "docs" / name for name in ("dev.md", "pytest.md")]
 DEV = "meridian dev --regions us-east-1"
 FILES = {
     "short.toml": 'after = "1s"\nstep = [{at = "0s", fault = "delay", ms = 1, for = "1s"}]',
@@ -282,7 +282,8 @@ while True:
 
 @claim
 def a_new_cluster_logs_no_misleading_warning() -> None:
-    output = shows(new_shell(), "meridian dev --data-dir kept -- sh -c 'cat kept/*/node.log'", "founded the cluster")
+    command = "meridian dev --data-dir kept -- sh -c 'cat kept/*/node.log'"
+    output = shows(new_shell(), command, "bootstrapped the cluster")
     holds("waits for the members" not in output, output)
 
     # On a busy machine, a peer that has answered can miss a later probe.

@@ -231,7 +231,8 @@ def a_backup_file_is_served_at_once_only_if_it_has_the_last_change() -> None:
         cluster.stop(EU)
         start_without_disk_and_folder()
 
-        restore(file)
+        # Either way the Region is incomplete, until an operator gives up the lost folder.
+        equal(restore(file), 1)
         wanted = RETRY if is_revoked_later else "ok"
         equal(answer(leaver.decrypt, CiphertextBlob=blob), wanted)
         cluster.stop(EU)

@@ -24,6 +24,7 @@ from harness.checks import about, claim, equal, eventually, holds, refused, run
 from harness.cluster import COMMAND_SECONDS, die_with_parent, output_of
 from harness.importing import import_material, new_material
 from harness.installed import API_PORT, Installed
+from harness.page import text_of
 from harness.regions import ACCOUNT, AP, EU, US, arn, create, primary, replicate, session, state
 
 IAM = f"arn:aws:iam::{ACCOUNT}"
@@ -313,7 +314,7 @@ def each_change_needs_its_own_action_on_its_own_resource() -> None:
                 equal(code(call, **parameters), "AccessDenied", resource)
             give("caller", allow(action, resources))
             call(**parameters)
-    table = PAGE.read_text().split("\n## Whose access a change can widen\n")[1].split("\n## ")[0]
+    table = text_of(PAGE, "Whose access a change can widen")
     documented = {
         name for row in re.findall(r"^\| (.*?) \|", table, re.MULTILINE) for name in re.findall(r"`(\w+)`", row)
     }

@@ -22,6 +22,7 @@ from harness.regions import EU, US, clients, create
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 RULES = DEPLOY / "prometheus" / "meridian.rules.yml"
+RULE_GROUPS = yaml.safe_load(RULES.read_text())["groups"]
 RULE_TESTS = sorted(RULES.parent.glob("*.test.yml"))
 DASHBOARD = DEPLOY / "grafana" / "meridian.json"
 PAGE = DEPLOY.parent / "docs" / "metrics.md"
@@ -68,7 +69,7 @@ def every_metric_of_rules_and_dashboard_is_exposed():
     wanted = names_in(RULES.read_text()) | names_in(" ".join(expressions()))
     holds(len(wanted) > 20, f"only {sorted(wanted)} are used")
     # The script `agent` compares this table with the agent's own metrics.
-    of_agent = re.findall(r"^\| `(meridian_agent_\w+)`", PAGE.with_name("applications.md").read_text(), re.MULTILINE)
+    of_agent = re.findall(r"^\| `(meridian_agent_\w+)`", PAGE.with_name("agent.md").read_text(), re.MULTILINE)
     equal(sorted(wanted - exposed() - set(of_agent)), [])
 
 
@@ -86,8 +87,9 @@ def every_metric_is_explained():
 def alert_rules_are_valid_and_fire_as_tested():
     checked = promtool("check", "rules", RULES)
     equal(checked.returncode, 0, checked.stdout + checked.stderr)
-    tested = promtool("test", "rules", *RULE_TESTS)
-    equal(tested.returncode, 0, tested.stdout + tested.stderr)
+    for file in RULE_TESTS:
+        tested = promtool("test", "rules", file)
+        equal(tested.returncode, 0, tested.stdout + tested.stderr)
 
 
 @claim
@@ -100,7 +102,7 @@ def every_alert_has_a_test():
 
 @claim
 def every_alert_names_a_section_of_the_manual():
-    for rule in (rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]):
+    for rule in (rule for group in RULE_GROUPS for rule in group["rules"]):
         name, _, anchor = rule["annotations"]["runbook"].replace("{{ $labels.finding }}", "incomplete").partition("#")
         titles = re.findall(r"^#+ (.+)", (DEPLOY.parent / name).read_text(), re.MULTILINE)
         anchors = ["", *(re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles)]
@@ -122,20 +124,27 @@ def without_target_labels(expression):
     return expression
 
 
+def rules_of(test):
+    """Returns only the rules that a test names, because promtool evaluates every rule at every step."""
+    names = {case["alertname"] for case in test["alert_rule_test"]}
+    rules = (rule for group in RULE_GROUPS for rule in group["rules"] if rule["alert"] in names)
+    return [{**rule, "expr": without_target_labels(rule["expr"])} for rule in rules]
+
+
 @claim
 def every_test_of_an_alert_holds_if_the_targets_have_labels_of_their_own():
-    rules = yaml.safe_load(RULES.read_text())
-    for rule in (rule for group in rules["groups"] for rule in group["rules"]):
-        rule["expr"] = without_target_labels(rule["expr"])
-    with tempfile.TemporaryDirectory() as folder:
-        (Path(folder) / RULES.name).write_text(json.dumps(rules))
-        for file in RULE_TESTS:
-            tests = yaml.safe_load(file.read_text())
-            for series in (series for test in tests["tests"] for series in test["input_series"]):
-                series["series"] = with_target_labels(series["series"])
-            (Path(folder) / file.name).write_text(json.dumps(tests))
-        tested = promtool("test", "rules", *(Path(folder) / file.name for file in RULE_TESTS))
-    equal(tested.returncode, 0, tested.stdout + tested.stderr)
+    suites = [yaml.safe_load(file.read_text()) for file in RULE_TESTS]
+    tests = [(suite, test) for suite in suites for test in suite["tests"]]
+
+    for suite, test in tests:
+        for series in test["input_series"]:
+            series["series"] = with_target_labels(series["series"])
+
+        with tempfile.TemporaryDirectory() as folder:
+            Path(folder, RULES.name).write_text(json.dumps({"groups": [{"name": "tested", "rules": rules_of(test)}]}))
+            Path(folder, "test.yml").write_text(json.dumps({**suite, "tests": [test]}))
+            tested = promtool("test", "rules", Path(folder, "test.yml"))
+        equal(tested.returncode, 0, tested.stdout + tested.stderr)
 
 
 @claim

@@ -1,4 +1,7 @@
-"""Compares `docs/principals.md` with what a node accepts: `python -m acceptance.principals_file MERIDIAN`."""
+"""Compares `docs/configuration.md#principalstoml` with what a node accepts.
+
+Usage: `python -m acceptance.principals_file MERIDIAN`.
+"""
 
 import json
 import re
@@ -12,15 +15,16 @@ from harness.alone import alone
 from harness.checks import about, claim, equal, holds, refused, run
 from harness.cluster import COMMAND_SECONDS
 from harness.installed import API_PORT, Installed
-from harness.page import blocks
+from harness.page import blocks, text_of
 from harness.regions import US, create, session
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "principals.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "configuration.md"
 HOST = "127.0.0.2"
 (EXAMPLE,) = blocks(PAGE, "toml")
 ADMINISTRATOR, ORDERS = tomllib.loads(EXAMPLE)["principal"]
-# Default and bounds of each key in the page's table.
-ROWS = {key: rest for key, *rest in re.findall(r"^\| `(\w+)` \| (.*?) \| (.*?) \|", PAGE.read_text(), re.MULTILINE)}
+SECTION = text_of(PAGE, "principals.toml")
+# Default and bounds of each key in the section's table.
+ROWS = {key: rest for key, *rest in re.findall(r"^\| `(\w+)` \| (.*?) \| (.*?) \|", SECTION, re.MULTILINE)}
 
 
 def toml(value: Any) -> str:

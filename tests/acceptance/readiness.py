@@ -21,7 +21,7 @@ from harness.installed import Installed
 from harness.page import blocks
 from harness.regions import ACCOUNT, AP, EU, US, arn, create, replicate
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "readiness.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "replicas.md"
 LOCAL = ("local", "a-secret-of-one-region-only")
 # Each application's caller, with a part of its cause.
 CAUSES = {
@@ -126,7 +126,7 @@ def each_difference_has_its_cause():
 
     done = company.command("readiness", f"--without={US}")
     equal(
-        (done.returncode, done.stdout.startswith("11 of 13 uses would stop, and for 1 that is unknown.")),
+        (done.returncode, done.stdout.startswith("11 of 13 uses of keys would stop, and for 1 that is unknown.")),
         (1, True),
         done.stdout,
     )
@@ -138,7 +138,7 @@ def the_plan_of_a_failover_names_the_applications():
     # The plan gives the forecast only a moment, so a busy machine may get a plan without one.
     eventually(
         "a plan with the forecast",
-        lambda: "11 of 13 uses would stop" in cluster.run("promote", f"--from={US}", "--plan"),
+        lambda: "11 of 13 uses of keys would stop" in cluster.run("promote", f"--from={US}", "--plan"),
     )
 
 
@@ -150,7 +150,7 @@ def a_reader_narrows_the_forecast_and_lists_what_is_meant_to_stop():
     equal(set(by_caller("--key=alias/cards")), {"role/reports"})
     holds("has no replica in" in by_caller(f"--to={AP}")["role/disabled"]["cause"], "only that Region counts")
 
-    (example,) = blocks(PAGE, "toml")
+    (example,) = [block for block in blocks(PAGE, "toml") if "[[use]]" in block]
     expected = company.write("stops.toml", example.replace("\n", "\r\n"), "utf-16")
     equal([forecast(f"--expected={expected}", f"--principal={name}")[0] for name in ("reports", "grantee")], [0, 1])
     equal(company.command("readiness", f"--expected={company.write('all.toml', '[[use]]')}").returncode, 64)
@@ -172,7 +172,8 @@ def a_call_that_home_now_denies_is_no_use_but_is_named_if_others_allow_it():
 
     eu.disable_key(KeyId=key)
     table = company.command("readiness", "--principal=former").stdout
-    holds("refused at home today" in table and f"The key's state in {US} is Disabled." in table, table)
+    holds("refused in the local Region today" in table, table)
+    holds(f"The key's state in {US} is Disabled." in table, table)
     equal(forecast("--principal=former")[1]["allowed_elsewhere"], [])
 
 

@@ -15,7 +15,7 @@ from harness.installed import Installed
 from harness.regions import EU, US
 
 CALLS = 900
-# The smallest limit gives pieces of 1 MiB, which hold about 600 calls.
+# The smallest limit gives segments of 1 MiB, which hold about 600 calls.
 KEEP_BYTES = 8 * 1024 * 1024
 
 
@@ -59,5 +59,5 @@ if __name__ == "__main__":
         for number in range(CALLS):
             context = {"tenant": "a" if number % 3 else "b", "object": str(number)}
             kms.encrypt(KeyId=key, Plaintext=b"x", EncryptionContext=context)
-        eventually("a piece has its summary", lambda: any((cluster.directory / US).rglob("*.summary")))
+        eventually("a segment has its summary", lambda: any((cluster.directory / US).rglob("*.summary")))
         sys.exit(run(f"readiness with summaries, {sys.argv[1]}"))

@@ -18,14 +18,14 @@ from harness.page import blocks, follow, sections
 from harness.scenario import ROOT, RUN_SECONDS, Shell, side_by_side
 
 PAGE = ROOT / "docs" / "chaos.md"
+AGENT = ROOT / "docs" / "agent.md"
 APPLICATIONS = ROOT / "docs" / "applications.md"
 DEV = ROOT / "docs" / "dev.md"
-SEEDS = ROOT / "docs" / "seeds.md"
 SLEEPER = "import boto3, time; boto3.client('kms').list_keys(); time.sleep(600)"
 
 
 def with_files_of_page() -> Shell:
-    files = {text.split()[1]: text for text in blocks(PAGE, "python") + blocks(PAGE, "toml") + blocks(SEEDS, "toml")}
+    files = {text.split()[1]: text for text in blocks(PAGE, "python") + blocks(PAGE, "toml") + blocks(DEV, "toml")}
     return Shell(BINARY, files | {"failover.py": blocks(APPLICATIONS, "python")[0]})
 
 
@@ -65,12 +65,11 @@ def the_pages_hold_and_only_a_program_that_loses_nothing_passes() -> None:
         {
             "the recipe": partial(passes_every_scenario, "--wait", "--", "python", "app.py"),
             "the README": partial(section_as_printed, readme, "Chaos-test an outage"),
-            "the AWS CLI behind the agent": partial(section_as_printed, APPLICATIONS, "Try the agent"),
+            "the AWS CLI behind the agent": partial(section_as_printed, AGENT, "Try the agent"),
             "plain boto3 in region-outage": plain_program_fails_the_outage,
             "a program that sleeps": sleeping_program_is_not_proven,
             **{f"the section {name}": partial(section_as_printed, PAGE, name) for name in sections(PAGE)},
             **{f"the section {name}": partial(section_as_printed, DEV, name) for name in sections(DEV)},
-            **{f"the section {name}": partial(section_as_printed, SEEDS, name) for name in sections(SEEDS)},
             **verdicts.checks(BINARY),
         }
     )

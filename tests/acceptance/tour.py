@@ -1,6 +1,8 @@
-"""Runs `docs/tour.md` against one endpoint of a cluster from `meridian init`: `python -m acceptance.tour MERIDIAN`.
+"""Runs `docs/quick-start.md` against one endpoint of a cluster from `meridian init`.
 
-The endpoint belongs to a Region that the tour does not kill, and forwards everything.
+Usage: `python -m acceptance.tour MERIDIAN`.
+
+The endpoint belongs to a Region that the page does not kill, and forwards everything.
 """
 
 import os

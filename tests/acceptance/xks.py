@@ -1,6 +1,6 @@
 """Calls the external key store of a cluster from `meridian init` as AWS KMS does: `python -m acceptance.xks MERIDIAN`.
 
-The expectations are those of AWS's specification. docs/aws-services.md does the set-up, with curl as a second signer.
+The expectations are those of AWS's specification. docs/integrations.md does the set-up, with curl as a second signer.
 """
 
 import base64
@@ -35,7 +35,7 @@ from harness.regions import session
 US, EU, AP = "us-east-1", "eu-west-1", "ap-southeast-1"
 HOSTS = {US: "127.0.0.2", EU: "127.0.0.3", AP: "127.0.0.4"}
 PORT, PATH = 8750, "/meridian/kms/xks/v1"
-PAGE = Path(__file__).parent.parent.parent / "docs" / "aws-services.md"
+PAGE = Path(__file__).parent.parent.parent / "docs" / "integrations.md"
 METADATA = {
     "awsPrincipalArn": "arn:aws:iam::444455556666:role/orders",
     "kmsKeyArn": "arn:aws:kms:ca-central-1:444455556666:key/1",
@@ -148,7 +148,8 @@ def the_page_works_with_curl() -> None:
         "AWS_EC2_METADATA_DISABLED": "true",
         "XKS": f"https://{HOSTS[US]}:{PORT}",
     }
-    follow(PAGE, cluster.work.name, environment, 120, talkative=True)
+    headings = ("Create a user and a key", "Decide who may use the key")
+    follow(PAGE, cluster.work.name, environment, 120, *headings, talkative=True)
     own = credentials_in((Path(cluster.work.name) / "xks.json").read_text())
     key = cluster.kms(US).list_keys()["Keys"][0]["KeyId"]
     eventually("the replica is enabled", lambda: is_enabled(EU))

@@ -1,1 +1,1 @@
-"""Measurements of a release build. `docs/performance.md` has the results."""
+"""Measurements of a release build. `docs/sizing.md#measurements` has the results."""

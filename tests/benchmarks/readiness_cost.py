@@ -131,8 +131,8 @@ def measure_searches(company: Company, quiet: tuple[str, str], rare_calls: int) 
     measure(cluster, "LookupEvents of a quiet account", look_up, rare_calls)
 
     directory = cluster.directory / US / "data/audit"
-    open_piece = max(directory.glob("audit-*.jsonl"))
-    closed = json.loads(open_piece.open().readline())["meridian"]["chain"]["sequence"] - 1
+    open_segment = max(directory.glob("audit-*.jsonl"))
+    closed = json.loads(open_segment.open().readline())["meridian"]["chain"]["sequence"] - 1
     sizes = [
         sum(file.stat().st_size for file in directory.glob(pattern)) / closed for pattern in ("*.zst", "*.summary")
     ]

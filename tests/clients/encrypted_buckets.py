@@ -1,7 +1,7 @@
 """S3 servers that encrypt their objects with keys of a cluster: `python -m clients.encrypted_buckets MERIDIAN`.
 
-Runs the commands of `docs/s3.md` with SeaweedFS, rclone and the AWS CLI. `MERIDIAN_RCLONE` is the path of rclone. The
-script runs its own cluster and servers, in a network of their own.
+Runs the commands of `examples/s3.md` with SeaweedFS, rclone and the AWS CLI. `MERIDIAN_RCLONE` is the path of rclone.
+The script runs its own cluster and servers, in a network of their own.
 """
 
 import os
@@ -16,7 +16,7 @@ from harness.cluster import Cluster
 from harness.page import follow
 from harness.regions import EU, US, session
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "s3.md"
+PAGE = Path(__file__).resolve().parents[2] / "examples" / "s3.md"
 # The default of the commands on the page.
 PORT = 8700
 # Far more than the commands need, also on a busy machine.

@@ -107,8 +107,9 @@ def restore_all_folders(run: Run, since: float) -> None:
                 replicate_again(run, region, key)
         if dropped:
             restore(run, region, run.site.folder(region))
-    # Every source is merged, so each held date is one that a client wants. The control log may have lost its deletion.
-    run.say("apply the held dates")
+    # Every source is merged, so a client wants each suspended deletion or expiry.
+    # The control log may have lost the deletion.
+    run.say("apply the suspended deletions and expiries")
     for region in REGIONS:
         run.site.insist("region", "held-dates", region, "--apply", "--yes")
     accept_lost_shared_changes(run)

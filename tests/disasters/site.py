@@ -44,8 +44,8 @@ class Site(Installed):
     """A cluster whose backup folders are outside the directories of its nodes, as on other volumes."""
 
     def __init__(self, binary: str, keys: Path, self_restore: bool, is_grown: bool, cluster_id: str) -> None:
-        founders = {region: HOSTS[region] for region in (REGIONS[:1] if is_grown else REGIONS)}
-        super().__init__(binary, founders, cluster_id, "--backup-recipient", str(keys / "recipient.pub"))
+        initial = {region: HOSTS[region] for region in (REGIONS[:1] if is_grown else REGIONS)}
+        super().__init__(binary, initial, cluster_id, "--backup-recipient", str(keys / "recipient.pub"))
         self.keys, self.self_restore, self.cluster_id = keys, self_restore, cluster_id
         self.began = time.monotonic()
         self.tls = ssl.create_default_context(cafile=self.authority)
@@ -56,7 +56,7 @@ class Site(Installed):
         self.kills: list[tuple[str, float]] = []
         for region in REGIONS:
             self.folder(region).mkdir(parents=True)
-        for region in founders:
+        for region in initial:
             self._install(region)
             file = self.directory / region / "node.toml"
             text = file.read_text()

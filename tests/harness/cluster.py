@@ -14,7 +14,7 @@ from .checks import fail
 
 READY_SECONDS = 60
 COMMAND_SECONDS = 120
-# Ports in addition to the front door: API, gRPC and operations of three Regions.
+# Ports in addition to the shared endpoint: API, gRPC and operations of three Regions.
 OFFSETS = (0, 11, 12, 13, 21, 22, 23, 31, 32, 33)
 
 

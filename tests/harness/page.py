@@ -6,6 +6,7 @@ continues the command. The lines after it are its output, where `…` represents
 
 import re
 import subprocess
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -21,6 +22,8 @@ FAILED = "\x1f"
 class Step:
     """A command of a page."""
 
+    # The heading of second level above the command. It is empty before the first one.
+    section: str
     line: int
     command: str
     output: list = field(default_factory=list)
@@ -42,33 +45,36 @@ class Step:
         return re.fullmatch(wanted, output.strip("\n"), re.DOTALL) is not None
 
 
-def sections(page):
-    """Returns the headings of second level that have commands below them."""
-    headings = [line.removeprefix("## ") for line in page.read_text().splitlines() if line.startswith("## ")]
-    return [heading for heading in headings if steps(page, heading)]
+def sections(page: Path, without: Collection[str] = ()) -> list[str]:
+    """Returns the headings of the sections that have commands, except those in `without`."""
+    found = list(dict.fromkeys(step.section for step in steps(page)))
+    if unknown := set(without) - set(found):
+        fail(f"{page.name} has no commands below {sorted(unknown)}")
+    return [heading for heading in found if heading not in without]
 
 
-def steps(page, section=None):
-    """Returns the commands of a page, or of one of its sections, in their order."""
-    found, kind, heading = [], None, None
+def steps(page: Path, *headings: str) -> list[Step]:
+    """Returns the commands of a page, or of the sections with these headings, in the page's order."""
+    found, kind, heading = [], None, ""
     for number, line in enumerate(page.read_text().splitlines(), start=1):
         if kind is None and line.startswith("## "):
             heading = line.removeprefix("## ")
-        if section not in (None, heading):
-            continue
         if line.startswith("```"):
             kind = line.removeprefix("```") if kind is None else None
             if kind == "sh":
-                found.append(Step(number + 1, "", is_block=True))
+                found.append(Step(heading, number + 1, "", is_block=True))
         elif kind == "sh":
             found[-1].command += line + "\n"
         elif kind == "console" and line.startswith("$ "):
-            found.append(Step(number, line.removeprefix("$ ")))
+            found.append(Step(heading, number, line.removeprefix("$ ")))
         elif kind == "console" and found[-1].command.endswith(("\\", "|")) and not found[-1].output:
             found[-1].command += "\n" + line
         elif kind == "console":
             found[-1].output.append(line)
-    return found
+
+    if unknown := set(headings) - {step.section for step in found}:
+        fail(f"{page.name} has no commands below {sorted(unknown)}")
+    return [step for step in found if not headings or step.section in headings]
 
 
 def blocks(page: Path, language: str) -> list[str]:
@@ -76,9 +82,15 @@ def blocks(page: Path, language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
 
 
-def follow(page, directory, environment, seconds, section=None, talkative=False):
-    """Runs the commands of a page, or of one of its sections, in one shell. Background processes continue."""
-    wanted = steps(page, section)
+def text_of(page: Path, heading: str) -> str:
+    """Returns the text below a heading of second level, up to the next such heading."""
+    _before, rest = page.read_text().split(f"\n## {heading}\n")
+    return rest.partition("\n## ")[0]
+
+
+def follow(page, directory, environment, seconds, *headings, talkative=False):
+    """Runs the commands of a page, or of some of its sections, in one shell. Background processes continue."""
+    wanted = steps(page, *headings)
     script, printed = Path(directory) / "page.sh", Path(directory) / "page.out"
     script.write_text("".join(step.script() for step in wanted))
     with open(printed, "w") as output:

@@ -72,7 +72,7 @@ def client(endpoint, region, access_key=ACCESS_KEY, secret_key=SECRET_KEY):
 
 
 def clients(endpoint):
-    """Returns one client for each Region, which uses the front door."""
+    """Returns one client for each Region, which uses the shared endpoint."""
     return {region: client(endpoint, region) for region in REGIONS}
 
 

@@ -1,4 +1,4 @@
-"""Runs `docs/tour.md` against a cluster that is not a development cluster."""
+"""Runs `docs/quick-start.md` against a cluster that is not a development cluster."""
 
 import re
 import shlex
@@ -8,7 +8,7 @@ from pathlib import Path
 from .checks import about, equal, holds
 from .page import FAILED, SEPARATOR, steps
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/tour.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/quick-start.md"
 # Far more than the commands need, also on a busy machine.
 TOUR_SECONDS = 600
 

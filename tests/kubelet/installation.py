@@ -1,4 +1,4 @@
-"""Three Regions as docs/containers.md installs them, each in a namespace that takes the place of its own cluster."""
+"""Three Regions as docs/kubernetes.md installs them, each in a namespace that takes the place of its own cluster."""
 
 import json
 import re
@@ -8,7 +8,7 @@ from harness.checks import eventually, run
 from harness.regions import AP, EU, US
 
 from . import node
-from .manual import execute, follow_section, printed, step
+from .manual import RUNBOOKS, execute, follow_section, printed, step
 from .node import HOME, shell
 
 REGIONS = (US, EU, AP)
@@ -27,13 +27,17 @@ def prepare() -> None:
 
     shell(f"kubectl label namespace default {RESTRICTED}")
     for region in REGIONS:
-        shell(f"kubectl create namespace {region}; kubectl label namespace {region} {RESTRICTED}")
-        shell(f"kubectl config set-context {region} --cluster node --user admin --namespace {region}")
+        create_namespace(region)
+
+
+def create_namespace(region: str) -> None:
+    shell(f"kubectl create namespace {region}; kubectl label namespace {region} {RESTRICTED}")
+    shell(f"kubectl config set-context {region} --cluster node --user admin --namespace {region}")
 
 
 def point_names() -> None:
     """Points the DNS names of the page's `meridian init` at the Services."""
-    command = printed("containers.md", "meridian init")
+    command = printed(RUNBOOKS, "meridian init")
     for option, service in [("--region", "meridian-peer"), ("--api-name", "meridian")]:
         for region, name in re.findall(rf"{option} (\S+)=(\S+)", command):
             shell(f"kubectl --context {region} annotate service {service} dns-name={name}")
@@ -49,7 +53,7 @@ def until_healthy() -> None:
 
 
 def endpoint(region: str) -> str:
-    [host] = re.findall(rf"--api-name {region}=(\S+)", printed("containers.md", "meridian init"))
+    [host] = re.findall(rf"--api-name {region}=(\S+)", printed(RUNBOOKS, "meridian init"))
     return f"https://{host}:8710"
 
 
@@ -60,8 +64,8 @@ def kms(region: str, arguments: str) -> str:
 
 def create_role_and_key() -> None:
     """Gives the service account `orders` a role, which may use `alias/orders` in every Region."""
-    follow_section("kubernetes.md", "Trust service account tokens")
-    issuer = printed("kubernetes.md", "oidc_issuers", "toml")
+    follow_section("access.md", "Trust service account tokens")
+    issuer = printed("access.md", "cluster-keys.json", "toml")
     [keys] = [entry["keys"] for entry in tomllib.loads(issuer)["sts"]["oidc_issuers"]]
     for region in REGIONS:
         with open(HOME / "prod" / region / "node.toml", "a") as file:
@@ -77,7 +81,7 @@ def create_role_and_key() -> None:
         eventually(f"{region} has the issuer", lambda region=region: has_issuer(region), PATIENCE_SECONDS)
         kms(region, f"create-alias --alias-name alias/orders --target-key-id {key}")
 
-    follow_section("kubernetes.md", "Give a service account a role")
+    follow_section("access.md", "Give a service account a role")
     (HOME / "policy.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [USE_KEYS]}))
     shell("meridian identity policy put orders use-keys --role --document policy.json --cluster prod")
 

@@ -14,7 +14,7 @@ FURTHER_ROUNDS = 3
 
 
 def start() -> None:
-    follow("applications.md", "application.yaml")
+    follow("agent.md", "application.yaml")
     node.shell(f"kubectl rollout status deployment orders --timeout {PATIENCE_SECONDS}s")
     check()
 

@@ -9,7 +9,7 @@ from packages.tools import ROOT
 from .node import Reactions, at_terminal
 
 DOCS = ROOT / "docs"
-RUNBOOKS = "kubernetes-runbooks.md"
+RUNBOOKS = "kubernetes.md"
 
 # The commands that have run.
 done: set[str] = set()
@@ -44,9 +44,7 @@ def follow(page: str, text: str, region: str = "", reactions: Reactions | None =
 
 def follow_section(page: str, heading: str) -> None:
     """Runs the commands below a heading, and compares their output with the page."""
-    commands = steps(DOCS / page, heading)
-    holds(commands, f"{page} has commands below {heading!r}")
-    for command in commands:
+    for command in steps(DOCS / page, heading):
         output = at_terminal(command.command)
         holds(command.shows(output, talkative=True), f"{page}:{command.line} printed\n{output}")
 

@@ -1,5 +1,6 @@
-"""Installs three Regions, and follows the runbooks while the application calls. Its home Region suffers the faults."""
+"""Installs three Regions, and follows the runbooks while the application calls. The faults hit its local Region."""
 
+import base64
 import json
 import sys
 import tomllib
@@ -17,6 +18,8 @@ from .manual import RUNBOOKS, execute, follow, printed, step
 from .node import HOME, shell
 
 OFFLINE = "/media/offline"
+SA = "sa-east-1"
+ADDED_HOST = "peer-sae1.example.net"
 S3_SERVER = f"{node.ADDRESS}:9000"
 # 30 February, so that only the test starts a Job.
 NEVER = "0 0 30 2 *"
@@ -44,13 +47,13 @@ def uid(resource: str) -> str:
 
 
 def check_single_region_key() -> None:
-    """Decrypts with the key that only the home Region and its backups have, under the API's own name."""
+    """Decrypts with the key that only the local Region and its backups have, under the API's own name."""
     until_healthy()
     equal(kms(US, "decrypt --ciphertext-blob fileb://local.blob --query Plaintext"), "ZGF3bg==")
 
 
-def for_home_region(page: str, text: str) -> str:
-    """Returns a block whose example is eu-west-1, with the home Region in its place."""
+def for_local_region(page: str, text: str) -> str:
+    """Returns a block whose example is eu-west-1, with the local Region in its place."""
     return printed(page, text).replace(EU, US)
 
 
@@ -59,8 +62,8 @@ def three_regions_are_installed_under_restricted() -> None:
     node.use_programs(images.PRESENT_PROGRAMS)
     installation.prepare()
     (HOME / "deploy").symlink_to(ROOT / "deploy")
-    follow("containers.md", "meridian init")
-    follow("containers.md", "install meridian")
+    follow(RUNBOOKS, "meridian init")
+    follow(RUNBOOKS, "install meridian deploy")
     installation.point_names()
     prometheus.start()
     until_healthy()
@@ -81,7 +84,7 @@ def the_application_uses_its_token_through_the_sidecar() -> None:
 @claim
 def the_application_works_without_the_sidecar_too() -> None:
     pod = yaml.safe_load(images.MANIFEST.read_text())["spec"]["template"]["spec"]
-    additions = yaml.safe_load(printed("web-identity.md", "AWS_CA_BUNDLE", "yaml"))
+    additions = yaml.safe_load(printed("access.md", "AWS_CA_BUNDLE", "yaml"))
     [container] = pod["containers"]
     del pod["initContainers"]
     container["env"] = list({entry["name"]: entry for entry in container["env"] + additions["env"]}.values())
@@ -100,14 +103,14 @@ def the_application_works_without_the_sidecar_too() -> None:
 def the_mirror_and_the_bucket_are_added_under_a_quota() -> None:
     (HOME / "s3/meridian-prod").mkdir(parents=True)
     node.serve(f"rclone serve s3 s3 --addr {S3_SERVER} --auth-key ACCESS_KEY,SECRET_KEY")
-    remote = printed("sizing.md", "[bucket]", "ini")
+    remote = printed("backups.md", "[bucket]", "ini")
     (HOME / "rclone.conf").write_text(remote.replace("https://s3.example.net", f"http://{S3_SERVER}"))
 
     shell(f"kubectl --context {US} create quota memory --hard limits.memory=10Gi")
     set_values(US, LIMITS)
     for region in REGIONS:
         set_values(region, f"bucket.schedule={NEVER}")
-        follow("sizing.md", "bucket.existingSecret", region)
+        follow("backups.md", "bucket.existingSecret", region)
     until_healthy()
     follow(RUNBOOKS, "--from-file prod/mirror-operator", US)
     follow(RUNBOOKS, "auditMirror.existingSecret", US)
@@ -181,9 +184,9 @@ def a_region_that_lost_both_volumes_is_restored_from_the_bucket() -> None:
     judge.check()
 
     bring_back("prod/backup-keys/identity.key")
-    follow("sizing.md", "rclone copy bucket:backups")
-    follow("sizing.md", "meridian restore fetched/backups")
-    restore = for_home_region("lost-disk.md", "eu-west-1.folder").splitlines()[-1]
+    follow("backups.md", "rclone copy bucket:backups")
+    follow("backups.md", "meridian restore fetched/backups")
+    restore = for_local_region("lost-data.md", "eu-west-1.folder").splitlines()[-1]
     execute(restore.replace(f"{US}.folder", "fetched/backups"), US)
     shell("rm prod/backup-keys/identity.key")
     check_single_region_key()
@@ -213,9 +216,9 @@ def a_replaced_region_keeps_its_names_and_its_keys() -> None:
     take_secrets_offline()
 
 
-def give_applications_the_authority() -> None:
+def give_applications_the_ca() -> None:
     """Updates the ConfigMap, and waits until every sidecar has the file."""
-    follow("applications.md", "application.yaml")
+    follow("agent.md", "application.yaml")
     shell("kubectl annotate pods --selector app=orders --overwrite files-changed=$RANDOM")
     for pod in shell("kubectl get pods --selector app=orders --output name").split():
         read = f"kubectl exec {pod} --container meridian-agent -- tar -C /etc/meridian -ch ca.pem | tar -xO"
@@ -228,32 +231,32 @@ def install_everywhere(row: str) -> None:
         step(row, region)
 
 
-def continue_with_authority() -> None:
-    follow("security.md", "replace-authority prod --wait")
+def continue_ca_replacement() -> None:
+    follow("certificates.md", "replace-authority prod --wait")
 
 
 @runbook
-def the_sidecars_follow_a_new_authority() -> None:
+def the_sidecars_follow_a_new_ca() -> None:
     former = (HOME / "prod/ca/ca.pem").read_text()
-    follow("security.md", "replace-authority prod --begin")
+    follow("certificates.md", "replace-authority prod --begin")
     install_everywhere("install `ca.pem`")
-    continue_with_authority()
+    continue_ca_replacement()
 
-    give_applications_the_authority()
+    give_applications_the_ca()
     step("give the audit mirror a new directory")
     follow(RUNBOOKS, "--from-file prod/mirror-operator", US)
-    continue_with_authority()
+    continue_ca_replacement()
 
     install_everywhere("certificate and key")
-    continue_with_authority()
+    continue_ca_replacement()
 
     install_everywhere("install `ca.pem`")
-    continue_with_authority()
+    continue_ca_replacement()
 
-    give_applications_the_authority()
-    holds(former not in (HOME / "prod/ca/ca.pem").read_text(), "the former authority is no longer trusted")
+    give_applications_the_ca()
+    holds(former not in (HOME / "prod/ca/ca.pem").read_text(), "the former CA is no longer trusted")
 
-    # Connections from before the change would hide a sidecar that lacks the new authority.
+    # Connections from before the change would hide a sidecar that lacks the new CA.
     for region in REGIONS:
         step("systemctl restart", region)
         until_healthy()
@@ -282,6 +285,55 @@ def the_files_of_a_node_that_does_not_run_can_be_fetched() -> None:
 
     shell(f"meridian restore {AP}.backup --identity {OFFLINE}/prod/backup-keys/identity.key --verify")
     shell(f"mkdir {AP}.data; mv {AP}.audit {AP}.data/audit; meridian audit verify --data-dir {AP}.data")
+
+
+@runbook
+def a_region_changes_its_root_key() -> None:
+    take_secrets_offline()
+    bring_back(f"prod/{US}/root.key")
+    former_key = (HOME / "prod" / US / "root.key").read_text()
+    settings = HOME / "prod" / US / "node.toml"
+    former_settings = settings.read_text()
+
+    settings.write_text(f'{former_settings}\n[previous_root_key]\nfile = "previous-root.key"\n')
+    follow(RUNBOOKS, "openssl rand", US)
+    is_done = f"(meridian status --cluster prod || true) | grep 'root key of {US} is done'"
+    eventually("the change is done", lambda: node.succeeds(is_done), PATIENCE_SECONDS)
+
+    settings.write_text(former_settings)
+    follow(RUNBOOKS, '"previous-root.key": null', US)
+    take_secrets_offline()
+    step("systemctl restart", US)
+
+    check_single_region_key()
+    files = node.get(US, "secret/meridian-region")["data"]
+    holds(former_key not in [base64.b64decode(file).decode() for file in files.values()], "the former key is gone")
+
+
+@runbook
+def a_region_is_added_and_gets_a_replica() -> None:
+    add = f"meridian region add {SA}={ADDED_HOST} --containers --cluster prod"
+    installation.create_namespace(SA)
+    bring_back("prod/ca/ca-key.pem")
+    execute(f"{add} --no-wait", SA)
+    execute(printed(RUNBOOKS, "install meridian deploy").replace(" ".join(REGIONS), SA), SA)
+    shell(f"kubectl --context {SA} annotate service meridian-peer dns-name={ADDED_HOST}")
+    holds("votes and can hold keys" in execute(add, SA), "the Region has joined")
+    take_secrets_offline()
+
+    key = kms(US, "describe-key --key-id alias/orders --query KeyMetadata.KeyId")
+    kms(US, f"replicate-key --key-id {key} --replica-region {SA}")
+    eventually("the replica is there", lambda: key in shell(f"meridian keys list --region {SA} --cluster prod"))
+
+
+@runbook
+def a_removed_region_leaves_only_its_audit_archive() -> None:
+    execute(f"meridian region remove {SA} --cluster prod", SA)
+    follow(RUNBOOKS, "uninstall meridian", SA)
+
+    left = node.get(SA, "pods,secrets,pvc")["items"]
+    equal([item["metadata"]["name"] for item in left], ["archive-meridian"])
+    shell(f"kubectl delete namespace {SA}")
 
 
 @claim

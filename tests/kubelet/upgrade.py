@@ -10,7 +10,7 @@ from packages.tools import ROOT
 from . import images, installation, judge, node
 from .installation import REGIONS, until_healthy
 from .judge import runbook
-from .manual import execute, follow, printed, step
+from .manual import RUNBOOKS, execute, follow, printed, step
 from .node import HOME, shell
 
 
@@ -33,9 +33,9 @@ def the_former_release_serves_the_application() -> None:
     # The former `init` creates no key pair.
     shell("meridian backup keygen --out backup-keys")
     recipient = "--backup-recipient backup-keys/recipient.pub"
-    execute(printed("containers.md", "meridian init").replace("--containers", f"--containers {recipient}"), "")
+    execute(printed(RUNBOOKS, "meridian init").replace("--containers", f"--containers {recipient}"), "")
     tag = f"image.tag={images.FORMER_TAG}"
-    execute(printed("containers.md", "install meridian").replace("region=$region", f"region=$region,{tag}"), "")
+    execute(printed(RUNBOOKS, "install meridian deploy").replace("region=$region", f"region=$region,{tag}"), "")
     installation.point_names()
     until_healthy()
     installation.create_role_and_key()

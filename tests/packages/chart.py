@@ -199,11 +199,11 @@ def an_upgrade_does_not_rename_a_region_away_from_its_volumes() -> None:
 
 
 @claim
-def the_pods_form_a_cluster_although_the_founder_starts_last() -> None:
+def the_pods_form_a_cluster_although_the_bootstrapping_node_starts_last() -> None:
     for region in [AP, EU]:
         start(region)
         eventually(f"{region} lives", lambda it=region: passes(it, "startupProbe") and passes(it, "livenessProbe"))
-        holds(not passes(region, "readinessProbe"), f"{region} waits for the founder")
+        holds(not passes(region, "readinessProbe"), f"{region} waits for the bootstrapping node")
     start(US)
     eventually("all are ready", lambda: all(passes(region, "readinessProbe") for region in VALUES))
     eventually(

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from harness.checks import claim, equal, holds, run
+from harness.page import text_of
 
 from .kubernetes import PROGRAMS
 from .tools import ROOT, attempt, call
@@ -249,7 +250,7 @@ def a_load_balancer_keeps_the_callers_address_by_default() -> None:
 
 @claim
 def the_recipe_exposes_every_endpoint_that_it_writes() -> None:
-    section = (ROOT / "docs/containers.md").read_text().split("\n## Kubernetes\n")[1].replace("\\\n", "")
+    section = text_of(ROOT / "docs/kubernetes.md", "Install the chart").replace("\\\n", "")
     for command in re.findall(r"^meridian (.*)", section, re.MULTILINE):
         call(Path(sys.argv[1]).resolve(), *shlex.split(command), **options)
     [install] = re.findall(r"^ *helm --kube-context \$region install (.*)", section, re.MULTILINE)

@@ -1,4 +1,4 @@
-"""The cluster of deploy/compose.yaml: the tour, the console, and the commands of docs/containers.md as printed.
+"""The cluster of deploy/compose.yaml: the tour, the console, and the commands of examples/compose.md as printed.
 
 No registry is needed, so Prometheus is Debian's, and Grafana is not started.
 """
@@ -23,6 +23,7 @@ from . import bases
 from .sources import BUILD_SECONDS, BUILDER, CLONE, build_arguments
 from .tools import COMMAND_SECONDS, PORT, PREFIX, ROOT, attempt, call, install_compose
 
+PAGE = ROOT / "examples/compose.md"
 PROJECT = f"{PREFIX}-compose"
 COMPOSE = ["docker", "compose", "--file", CLONE / "deploy/compose.yaml"]
 # Like the image of Prometheus' makers.
@@ -101,7 +102,7 @@ def dev_env_makes_the_shell_the_administrator_again() -> None:
 
 @claim
 def the_console_answers_on_the_loopback_of_the_host_until_ctrl_c() -> None:
-    (block,) = page.blocks(ROOT / "docs/containers.md", "bash")
+    (block,) = page.blocks(PAGE, "bash")
     output = Path(home.name, "console.out")
     options = {"cwd": home.name, "env": environment, "stdin": subprocess.DEVNULL, "start_new_session": True}
     with output.open("w") as file, subprocess.Popen(["bash", "-c", PRELUDE + block], stdout=file, **options) as shell:
@@ -136,10 +137,9 @@ def new_files_belong_to_the_owner_of_the_directory() -> None:
 
 @claim
 def the_page_works_with_an_outage_a_partition_a_restart_and_a_lost_volume() -> None:
-    text = (ROOT / "docs/containers.md").read_text()
-    copy = Path(home.name, "containers.md")
-    copy.write_text(re.sub(rf"\bmeridian(?=_|-({US}|{EU}|{AP}))", PROJECT, text))
-    page.follow(copy, CLONE, environment, seconds=1200, section="Three Regions with Compose", talkative=True)
+    copy = Path(home.name, PAGE.name)
+    copy.write_text(re.sub(rf"\bmeridian(?=_|-({US}|{EU}|{AP}))", PROJECT, PAGE.read_text()))
+    page.follow(copy, CLONE, environment, seconds=1200, talkative=True)
 
 
 @claim

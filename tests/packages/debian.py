@@ -24,8 +24,8 @@ from harness.regions import AP, EU, US
 from .machines import CONFIRM, Machines, Reactions
 from .tools import ROOT, call
 
-RUNBOOKS = ("members.md", "older-copies.md", "outages.md", "drills.md", "upgrades.md", "backups.md", "lost-disk.md")
-PAGES = ("install.md", *RUNBOOKS, "root-key.md", "security.md")
+RUNBOOKS = ("members.md", "majority.md", "drills.md", "upgrades.md", "backups.md", "lost-data.md", "theft.md")
+PAGES = ("install.md", *RUNBOOKS, "certificates.md")
 ADMIN = "admin"
 SA = "sa-east-1"
 PLUGIN = "meridian-kubernetes-plugin"
@@ -41,6 +41,11 @@ PLACES = {
 NOT_RUN = {
     ("1. Build the package", 0): "the caller supplies the binary; `build_package` runs the second line outside",
     ("In Kubernetes", 0): "the tests with a kubelet run it",
+    ("Every hour", 0): "it needs a bucket; `tools.bucket` runs the commands of its unit",
+    ("Every hour", 1): "the tests with a kubelet run it",
+    ("Restore from the bucket", 0): "the tests with a kubelet run it",
+    ("Migrate a cluster", 0): "it needs the data of an earlier version; `upgrades` tests the migration",
+    ("Migrate a cluster", 1): "it needs the data of an earlier version; `upgrades` tests the migration",
 }
 # Version of the package that is installed first. It has the same binary, and sorts before every release.
 FORMER_VERSION = "0~former"
@@ -220,7 +225,7 @@ def the_advice_of_a_drill_keeps_the_node_down_until_it_asks_for_it() -> None:
 
 @runbook
 def commands_cut_and_heal_for_a_drill_and_the_cut_ends_by_itself() -> None:
-    holds("The cluster kept" in follow("With systemd"), "the drill has reported")
+    holds("The cluster passed" in follow("With systemd"), "the drill has reported")
     holds(not machines.succeeds(hosts[US], "systemctl is-active meridian-drill-end.timer"), "the timer is gone")
 
     admin(f"sed 's/--on-active 600/--on-active 8/' cut.sh | ssh {hosts[US]}.example.net sudo sh")
@@ -254,14 +259,14 @@ def a_region_without_a_majority_extends_its_lease() -> None:
 
 
 @runbook
-def a_moved_data_directory_holds_its_dates_until_the_operator_decides() -> None:
+def a_moved_data_directory_suspends_its_deletions_until_the_operator_decides() -> None:
     key = kms(EU, "create-key --query KeyMetadata.KeyId")
     kms(EU, f"schedule-key-deletion --key-id {key}")
     move = "cd /var/lib; cp -a meridian copy; rm -r meridian; mv copy meridian"
     machines.run(hosts[EU], f"systemctl stop meridian-node; {move}; systemctl start meridian-node")
     healthy()
-    eventually("the date is held", lambda: key in admin(f"meridian region held-dates {EU} {CLUSTER}"))
-    holds("has applied these dates" in follow("Held dates"), "they are applied")
+    eventually("the deletion is suspended", lambda: key in admin(f"meridian region held-dates {EU} {CLUSTER}"))
+    holds("has applied these deletions" in follow("Suspended deletions and expiries"), "they are applied")
 
 
 def root_key_is_changed(region: str) -> None:
@@ -312,7 +317,7 @@ def the_root_key_moves_to_a_file_and_a_passphrase() -> None:
 @runbook
 def the_root_key_moves_to_an_hsm() -> None:
     module, tokens = "/usr/lib/softhsm/libsofthsm2.so", "/var/lib/softhsm/tokens"
-    (create_key,) = blocks(ROOT / "docs/root-key.md", "sh")
+    (create_key,) = [block for block in blocks(ROOT / "docs/certificates.md", "sh") if "pkcs11-tool" in block]
     drop_in = "/etc/systemd/system/meridian-node.service.d/hsm.conf"
     prepare = f"""
         usermod --append --groups softhsm meridian
@@ -326,7 +331,7 @@ def the_root_key_moves_to_an_hsm() -> None:
         systemctl restart meridian-node"""
     machines.run(hosts[AP], prepare, reactions={"enter User PIN": lambda _: "123456\n"})
     healthy()
-    (source,) = [block for block in blocks(ROOT / "docs/root-key.md", "toml") if "pkcs11_" in block]
+    (source,) = [block for block in blocks(ROOT / "docs/certificates.md", "toml") if "pkcs11_" in block]
     move_root_key(AP, source.removeprefix("[root_key]\n"), "root.key")
 
 
@@ -364,19 +369,19 @@ def the_timer_backs_up_every_region() -> None:
 
 
 @runbook
-def a_new_authority_ends_the_former_operator_certificate() -> None:
+def a_new_ca_ends_the_former_operator_certificate() -> None:
     admin("mkdir stolen; cp -r prod/{cluster.toml,operator.pem,operator-key.pem,ca} stolen")
-    heading = "Replace the authority"
-    holds("Step 2 of 4" in follow(heading, 0, 1, 2, 3), "every Region trusts both authorities")
+    heading = "Replace the CA"
+    holds("Step 2 of 4" in follow(heading, 0, 1, 2, 3), "every Region trusts both CAs")
     follow("Back up every day")
     follow("Renew certificates", 2, 3)
     holds("Step 3 of 4" in follow(heading, 3), "the backup timer and the mirror have new certificates")
     holds("Step 4 of 4" in follow(heading, 4, 5, 3), "every Region has a new certificate")
-    holds("is replaced" in follow(heading, 1, 2, 3), "every Region has dropped the former authority")
+    holds("is replaced" in follow(heading, 1, 2, 3), "every Region has dropped the former CA")
     take_secrets_offline()
     healthy()
     decrypts(AP, secrets[AP])
-    # The thief trusts the new authority, so only the nodes can refuse.
+    # The thief trusts the new CA, so only the nodes can refuse.
     admin("cat prod/ca/ca.pem >>stolen/ca/ca.pem")
     holds(
         not machines.succeeds(ADMIN, "meridian region list --cluster stolen/cluster.toml --timeout 3s"), "it is refused"
@@ -403,7 +408,7 @@ def a_lost_cluster_is_restored_on_new_machines() -> None:
 
 @runbook
 def the_unit_of_the_kubernetes_plugin_works_in_its_sandbox() -> None:
-    create_key, create_principal, unpack, start = blocks(ROOT / "docs/kubernetes.md", "sh")[:4]
+    create_key, create_principal, unpack, start = blocks(ROOT / "docs/integrations.md", "sh")[:4]
     with from_offline_storage("prod/ca/ca-key.pem"):
         admin(f"{create_key}{create_principal}echo $KEY >plugin.key")
     machines.run(ADMIN, f"KEY=$(cat plugin.key)\n{unpack}{start}")

@@ -1,4 +1,4 @@
-"""The image, as docs/containers.md runs it with `docker run`."""
+"""The image, as docs/install.md#run-the-container-image runs it with `docker run`."""
 
 import json
 import re

@@ -75,6 +75,8 @@ class Machines:
         """Mounts an empty file system for a machine, and returns where."""
         directory, image = Path(self.disks.name, host), Path(self.disks.name, f"{host}.img")
         directory.mkdir(exist_ok=True)
+        # Another mount namespace may still have the former image mounted, and a new mount would share its cache.
+        image.unlink(missing_ok=True)
         call("mkfs.ext4", "-q", "-F", image, "512M")
         call("mount", "-o", "loop", image, directory)
         return directory

@@ -10,7 +10,17 @@ from harness.checks import claim, equal, holds, run
 from .tools import MDBOOK, ROOT, call, from_conda
 
 # The pages with commands both for a development cluster and for an installation.
-RUNBOOKS = ("backups", "compromised-key", "drills", "failover", "lost-disk", "members", "outages")
+RUNBOOKS = ("backups", "drills", "failover", "lost-data", "majority", "members", "theft")
+
+
+def expected_pages() -> list[str]:
+    """Returns the site's files for the manual, the examples and the change log. docs/adr is not on the site."""
+    docs = ROOT / "docs"
+    sources = [path.relative_to(docs) for path in docs.rglob("*.md") if path.parent != docs / "adr"]
+    sources.remove(Path("SUMMARY.md"))
+    sources += [path.relative_to(ROOT) for path in ROOT.glob("examples/*.md") if path.name != "README.md"]
+    sources += [Path("examples.md"), Path("changelog.md")]
+    return sorted(str(source.with_suffix(".html")).replace("README", "index") for source in sources)
 
 
 def is_broken(page: Path, link: str) -> bool:
@@ -25,12 +35,10 @@ def the_site_has_every_page_and_every_link_leads_somewhere() -> None:
         site = Path(directory)
         call(from_conda(MDBOOK) / "mdbook", "build", "--dest-dir", site, cwd=ROOT)
         holds(list(site.glob("searchindex*")), "the site has a search index")
-        sources = {path.relative_to(ROOT / "docs") for path in (ROOT / "docs").rglob("*.md")} - {Path("SUMMARY.md")}
-        pages = [site / str(source.with_suffix(".html")).replace("README", "index") for source in sorted(sources)]
-        equal([page.name for page in pages if not page.exists()], [], "the pages that SUMMARY.md lacks")
-        for page in pages + [
-            site / f"{name}.html" for name in ("changelog", "examples", "architecture", "contributing")
-        ]:
+        missing = [name for name in expected_pages() if not (site / name).exists()]
+        equal(missing, [], "the pages that docs/SUMMARY.md or deploy/manual_links.py lacks")
+
+        for page in (site / name for name in expected_pages()):
             content = page.read_text().partition("<main>")[2].partition("</main>")[0]
             links = re.findall(r'(?:href|src)="([^":]+)"', content)
             equal([link for link in links if is_broken(page, link)], [], f"the broken links of {page.name}")

@@ -76,6 +76,13 @@ def each_artefact_with_the_binary_has_the_licence_of_every_library() -> None:
 
 
 @claim
+def the_package_has_the_pages_that_messages_cite() -> None:
+    listing = call("dpkg", "--contents", file("*.deb"))
+    for page in ("docs/health.md", "examples/standby.md"):
+        holds(f"/usr/share/doc/meridian/{page}" in listing, f"the package has {page}")
+
+
+@claim
 def the_archive_runs_the_tour_and_starts_on_a_bare_debian() -> None:
     tree = unpacked("meridian-*[0-9]-linux-*.tar.gz")
     for name in ["completions/meridian.bash", "proto/meridian/kms/v1/kms.proto"]:

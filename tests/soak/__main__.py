@@ -184,7 +184,7 @@ class Soak:
             )
 
     def measure_log(self) -> None:
-        """Stops the nodes, and prints the size of a record in the busy Region's closed pieces."""
+        """Stops the nodes, and prints the size of a record in the busy Region's closed segments."""
         records = int(metric(self.cluster, US, "meridian_audit_sequence"))
         if records < self.served[US]:
             self.problem(f"the log of {US} has {records:,} records for {self.served[US]:,} requests")

@@ -16,7 +16,7 @@ PERIODS = 6
 # With a million requests in a period, this finds a leak of 17 bytes for each.
 MEMORY_GROWTH_MAX = 16 * MIB
 MEMORY_GROWTH_SHARE_MAX = 0.1
-# Two plain pieces of the log, as a share of the volume.
+# Two plain segments of the log, as a share of the volume.
 DISK_GROWTH_SHARE_MAX = 1 / 16
 
 

@@ -1,1 +1,1 @@
-"""Tests of docs/standby.md and of the audit mirror with real tools. They need root."""
+"""Tests of examples/standby.md and of the audit mirror with real tools. They need root."""

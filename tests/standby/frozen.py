@@ -97,7 +97,7 @@ def overlap(region: str, is_busy: bool = False, limit: int = LIMIT_SECONDS, wait
     """Moves a Region away from a frozen volume. Returns whether the former node ran when its successor began."""
     with on_volume(region, limit) as (cluster, volume):
         leader = json.loads(cluster.run("status", "--output=json"))["regions"][0]["leader_region"]
-        equal(leader, US, "the founder leads")
+        equal(leader, US, "the bootstrapping node leads")
         former, kms, served = cluster.nodes[region].pid, cluster.kms(region), list[float]()
         key = kms.create_key(MultiRegion=True)["KeyMetadata"]["KeyId"]
         stops = threading.Event()

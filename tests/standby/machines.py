@@ -63,15 +63,18 @@ class Machines:
             undo.callback(call, "docker", "rmi", self.name)
             call("docker", "network", "create", "--internal", f"--subnet={self.subnet}.0/24", self.name)
             undo.callback(call, "docker", "network", "rm", self.name)
-            for number in range(len(VOLUMES)):
-                self.devices.append(call("losetup", "--find", "--show", block_image(self.work / f"{number}.img")))
-                undo.callback(call, "losetup", "--detach", self.devices[-1])
+            self.devices = [self._make_device(str(number), undo) for number in range(len(VOLUMES))]
             self.undo = undo.pop_all()
         threading.Thread(target=self._fence, daemon=True).start()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.undo.close()
+
+    def _make_device(self, name: str, undo: ExitStack) -> str:
+        device = call("losetup", "--find", "--show", block_image(self.work / f"{name}.img"))
+        undo.callback(call, "losetup", "--detach", device)
+        return device
 
     def _make_image(self) -> None:
         root = self.work / "root"
@@ -101,20 +104,27 @@ class Machines:
 
     def create(self, machine: str, last: int) -> None:
         """Starts a new machine. It finds the files of `meridian init` in /prod."""
-        devices = [f"--device={device}:/dev/drbd/by-res/meridian/{at}" for at, device in enumerate(self.devices)]
+        if machine in PAIR:
+            storage = [f"--device={device}:/dev/drbd/by-res/meridian/{at}" for at, device in enumerate(self.devices)]
+        else:
+            # A backup folder on the file system of the data would be the finding `not-backed-up`.
+            storage = ["--volume=/srv", f"--device={self._make_device(machine, self.undo)}:/dev/backup"]
+
         options = [
             *(f"--name={self.name}-{machine}", f"--hostname={machine}", f"--network={self.name}"),
             *(f"--ip={self.subnet}.{last}", "--tmpfs=/run", "--tmpfs=/layer:exec,dev,suid", "--shm-size=512m"),
             *("--cgroupns=private", "--env=container=docker", "--security-opt=apparmor=unconfined"),
             *("--cap-add=SYS_ADMIN", "--cap-add=NET_ADMIN", "--cap-add=IPC_LOCK", "--volume=/usr:/usr:ro"),
             *(f"--volume={Path(__file__).parent}:/test:ro", f"--volume={self.work}/prod:/prod:ro"),
-            *(f"--volume={self.work}/fence:/fence", *(devices if machine in PAIR else ["--volume=/srv"])),
+            *(f"--volume={self.work}/fence:/fence", *storage),
         ]
         call("docker", "create", *options, self.name, "/bin/sh", "/test/boot")
         self.undo.callback(call, "docker", "rm", "--force", "--volumes", f"{self.name}-{machine}")
         call("docker", "cp", self.binary, f"{self.name}-{machine}:/opt/meridian")
         self.boot(machine)
         self.run(machine, PREPARE)
+        if machine not in PAIR:
+            self.run(machine, "mkdir /srv/meridian-backup; mount /dev/backup /srv/meridian-backup")
 
     def boot(self, machine: str) -> None:
         call("docker", "start", f"{self.name}-{machine}")

@@ -1,4 +1,7 @@
-"""Follows docs/standby.md, and kills the active machine under load: `python -m standby.takeover MERIDIAN REGIONS`."""
+"""Follows examples/standby.md, and kills the active machine under load.
+
+Usage: `python -m standby.takeover MERIDIAN REGIONS`.
+"""
 
 import json
 import os
@@ -32,7 +35,7 @@ REGIONS = dict(list({US: 10, EU: 11, AP: 12}.items())[:COUNT])
 WAIT_SECONDS = 11
 BLOCKS: dict[str, list[str]] = {
     part.splitlines()[0]: re.findall(r"```bash\n(.*?)```", part, re.DOTALL)
-    for part in re.split(r"(?m)^##+ ", (ROOT / "docs/standby.md").read_text())
+    for part in re.split(r"(?m)^##+ ", (ROOT / "examples/standby.md").read_text())
 }
 
 
@@ -136,7 +139,7 @@ def the_page_gives_a_region_under_pacemaker() -> None:
     status()
     kms = client(US)
     secret = kms.encrypt(KeyId=kms.create_key()["KeyMetadata"]["KeyId"], Plaintext=b"kept")["CiphertextBlob"]
-    # A Region that took its volume for a copy would hold this date.
+    # A Region that took its volume for a rolled-back store would suspend this deletion.
     kms.schedule_key_deletion(KeyId=kms.create_key()["KeyMetadata"]["KeyId"])
 
 
@@ -206,14 +209,14 @@ def a_renewed_certificate_moves_with_the_region() -> None:
 
 
 @claim
-def a_new_authority_moves_with_the_region() -> None:
+def a_new_ca_moves_with_the_region() -> None:
     command = (BINARY, "certificates", "replace-authority", prod, "--wait", "1m")
     for _ in range(4):
         call(*command, "--begin", "--yes")
         for region, machine in {**{region: region for region in REGIONS}, US: machines.active()}.items():
             install = f"install -m 0600 -o meridian -g meridian /prod/{region}/*.pem /srv/meridian/etc"
             machines.run(machine, f"{install}; systemctl reload meridian-node")
-    holds("is replaced" in call(*command), "the authority is replaced")
+    holds("is replaced" in call(*command), "the CA is replaced")
     move()
 
 

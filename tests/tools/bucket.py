@@ -1,4 +1,4 @@
-"""docs/sizing.md: backups and audit archives go to an S3 server with rclone, and no copy makes the bucket worse."""
+"""docs/backups.md: backups and audit archives go to an S3 server with rclone, and no copy makes the bucket worse."""
 
 import json
 import os
@@ -24,7 +24,9 @@ from packages.tools import ROOT, attempt
 from .s3_link import Link, Refusal
 from .shell import HOSTS, Page, server
 
-PAGE = ROOT / "docs/sizing.md"
+PAGE = ROOT / "docs/backups.md"
+# `acceptance.runbooks` runs these sections on a development cluster.
+RUN_ELSEWHERE = ("Create a recipient", "Back up a Region", "Test a restore")
 UNIT = ROOT / "deploy/meridian-bucket@.service"
 SCRIPT = "deploy/helm/meridian/files/copy-to-bucket"
 SERVER = ("127.0.0.1", 21700)
@@ -235,7 +237,7 @@ def run(binary: Path, _prefix: Path) -> None:
     Path("rclone.conf").write_text(configuration.replace("https://s3.example.net", "http://{}:{}".format(*LINK)))
     output_of(str(binary), "backup", "keygen", "--out", "backup-keys")
 
-    page = Page(PAGE)
+    page = Page(PAGE, RUN_ELSEWHERE)
     s3 = ["rclone", "serve", "s3", "s3", "--addr", "{}:{}".format(*SERVER), "--auth-key", "ACCESS_KEY,SECRET_KEY"]
     recipient = ["--backup-recipient", "backup-keys/recipient.pub", "--backup-directory", str(BACKUPS)]
     install = partial(Installed, str(binary), {US: HOSTS[US]}, "prod", *recipient)
@@ -253,11 +255,11 @@ def run(binary: Path, _prefix: Path) -> None:
         equal(list(Path("s3").rglob("unfinished*")), [], "unfinished files in the bucket")
         check_that_the_script_ignores_meridians_ca(cluster)
 
-        # The second piece changes the archive's notes.
+        # The second segment changes the archive's notes.
         cluster.run("audit", "archive", "--to", str(ARCHIVE), "--keep-days", "0")
         copy(ARCHIVE)
         archived = {name: content for name, content in contents(ARCHIVE).items() if not name.endswith(".part")}
-        holds(any(name.endswith(".zst") for name in archived), "the archive has a piece of the log")
+        holds(any(name.endswith(".zst") for name in archived), "the archive has a segment of the log")
         shutil.rmtree(ARCHIVE)
 
         for case in (

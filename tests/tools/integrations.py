@@ -1,4 +1,4 @@
-"""Runs `docs/integrations.md` with Vault, cosign and sops, on a cluster from `meridian init`."""
+"""Runs `examples/tools.md` with Vault, cosign and sops, on a cluster from `meridian init`."""
 
 import json
 import os
@@ -8,12 +8,13 @@ from pathlib import Path
 
 from harness.checks import equal, holds
 from harness.installed import Installed
+from harness.page import text_of
 from harness.regions import EU, US
 from packages.tools import ROOT, call
 
 from .shell import Page, production
 
-PAGE = Page(ROOT / "docs/integrations.md")
+PAGE = Page(ROOT / "examples/tools.md")
 TOOLS = ("Vault", "cosign", "sops")
 
 
@@ -63,5 +64,4 @@ def records_of(section: str, cluster: Installed, region: str) -> list[dict]:
 
 
 def named_actions(section: str) -> set[str]:
-    text = PAGE.path.read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
-    return set(re.findall(r"`kms:(\w+)`", text))
+    return set(re.findall(r"`kms:(\w+)`", text_of(PAGE.path, section)))

@@ -1,7 +1,8 @@
-"""Runs `docs/kubernetes.md` with a real kube-apiserver and etcd, on a cluster from `meridian init`.
+"""Runs `docs/integrations.md#kubernetes-secrets` with a real kube-apiserver and etcd.
 
-One machine is both the administrator's and the control plane. A script takes the place of systemd, and this module
-that of the kubelet.
+It also runs the two sections of `docs/access.md` on service accounts. The cluster is from `meridian init`. One machine
+is both the administrator's and the control plane. A script takes the place of systemd, and this module that of the
+kubelet.
 """
 
 import base64
@@ -25,7 +26,10 @@ from packages.tools import ROOT, attempt, call
 
 from .shell import HOSTS, PATIENCE_SECONDS, Page, production, server
 
-PAGE = Page(ROOT / "docs/kubernetes.md")
+# `acceptance.xks` runs the sections on the external key store.
+PAGE = Page(ROOT / "docs/integrations.md", run_elsewhere=("Create a user and a key", "Decide who may use the key"))
+# `acceptance.runbooks` accounts for the other sections of this page.
+ACCESS = Page(ROOT / "docs/access.md")
 UNIT = ROOT / "deploy/meridian-kubernetes-plugin.service"
 POD = Path("/etc/kubernetes/manifests/meridian-kubernetes-plugin.yaml")
 SOCKET = Path("/run/meridian-kubernetes/kms.sock")
@@ -165,15 +169,15 @@ def static_pod() -> list[str]:
 
 
 def service_accounts(cluster: Installed) -> None:
-    PAGE.follow("Trust service account tokens")
-    (issuer,) = blocks(PAGE.path, "toml")
+    ACCESS.follow("Trust service account tokens")
+    (issuer,) = [block for block in blocks(ACCESS.path, "toml") if "cluster-keys.json" in block]
     for region in HOSTS:
         shutil.copy("cluster-keys.json", cluster.directory / region)
         with open(cluster.directory / region / "node.toml", "a") as file:
             file.write(f"\n{issuer}")
         cluster.stop(region)
         cluster.start(region)
-    PAGE.follow("Give a service account a role")
+    ACCESS.follow("Give a service account a role")
 
 
 def encrypt_and_rotate(key: str, current_material: Callable[[], str]) -> None:

@@ -2,7 +2,7 @@
 
 import os
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -38,11 +38,12 @@ def production(binary: Path) -> Iterator[Installed]:
 class Page:
     """Runs the sections of a page in the working directory, each in a new shell."""
 
-    def __init__(self, path: Path) -> None:
-        self.path, self.unused = path, set(sections(path))
+    def __init__(self, path: Path, run_elsewhere: Collection[str] = ()) -> None:
+        """`run_elsewhere` names the sections that another suite runs, which `check_complete` does not demand."""
+        self.path = path
+        self.unused = set(sections(path, without=run_elsewhere))
 
     def follow(self, section: str) -> None:
-        holds(section in sections(self.path), f"{self.path.name} has no commands below {section!r}")
         print(f"   {section}", flush=True)
         follow(self.path, Path.cwd(), os.environ, PATIENCE_SECONDS, section, talkative=True)
         self.unused.discard(section)

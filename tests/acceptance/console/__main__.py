@@ -308,7 +308,7 @@ def its_keys_move_away() -> None:
     equal(it.console.request("apply", {"plan": "0", "confirm": US}).status, 409)
     equal(primaries(), [US] * KEYS)
     confirm_move()
-    browser.shows("#last", f"{KEYS:,} keys have another primary Region now")
+    browser.shows("#last", f"The primary Region of {KEYS:,} keys has changed")
     browser.shows("#plan", "No key is ready")
     equal(primaries(), [EU] * KEYS)
 
@@ -339,7 +339,7 @@ def it_is_restarted_and_its_keys_move_back() -> None:
     browser.shows("#confirm", f"Move the primary Region of {KEYS} keys back to {US}?")
     equal(browser.texts("#last"), [], "the result of the earlier move")
     confirm_move()
-    browser.shows("#last", f"Move keys back to {US} done {KEYS:,} keys")
+    browser.shows("#last", f"Move keys back to {US} done The primary Region of {KEYS:,} keys")
     eventually("every key is back", lambda: primaries() == [US] * KEYS)
     visit("")
     eventually("the offer ends", lambda: "is back" not in browser.texts("#attention")[0])

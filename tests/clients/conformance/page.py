@@ -14,16 +14,17 @@ HEAD = """\
 | custom key stores | There are none. The operations on one always refuse, and `DescribeCustomKeyStores` lists none. |
 | SM2 | The key spec `SM2` is refused. |
 | ciphertexts | Symmetric ciphertexts have Meridian's own format, so [those of AWS do not decrypt](migration.md). |
-| outages | A change that all Regions share [needs a majority](outages.md) of them. |
-| rate quotas | They are off unless you [switch them on](overload.md#rate-quotas). |
-| principals | In `meridian dev`, a policy may [name a user or role that does not exist yet](policies.md#principals). |
+| outages | A change that all Regions share [needs a majority](majority.md) of them. |
+| rate quotas | They are off unless you [switch them on](sizing.md#rate-quotas). |
+| principals | In `meridian dev`, a policy may [name a user or role that does not exist yet](iam.md#principals). |
 | policies | [Some statements](../crates/kms-policy/OVERVIEW.md) that have no effect at AWS are refused. |
 | STS | It has `AssumeRole`, `AssumeRoleWithWebIdentity`, `GetCallerIdentity` and \
 [`GetSessionToken`](iam.md#sessions-of-users), without MFA. \
 `GetFederationToken` and the other operations get `InvalidAction`. |
 | signatures | The header `X-Amz-Target` must be signed, as every SDK does. |
 
-The pages on [IAM](iam.md), [CloudTrail](cloudtrail.md) and [CloudWatch](cloudwatch.md) cover those APIs.
+The pages on [IAM](iam.md#the-iam-api), [CloudTrail](audit.md#look-up-events-with-cloudtrails-api) and \
+[CloudWatch](monitoring.md#cloudwatch) cover those APIs.
 """
 
 DIFFERENCES = """\
