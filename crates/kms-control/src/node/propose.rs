@@ -7,6 +7,7 @@ use super::{ControlNode, Inner, LocalRefusal};
 use crate::links::CallError;
 use crate::types::LogId;
 use crate::wire::log_id_from_pb;
+use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, ProposalId, Refusal, RestoreMaterial};
 use kms_proto::control_codec::{decode_outcome, encode_readable};
@@ -30,6 +31,15 @@ const REPLICA_PAUSE: Duration = Duration::from_millis(10);
 enum Leader {
     Here,
     At(RegionName),
+}
+
+/// Where the outcome of a proposal comes from.
+#[derive(Clone, Copy)]
+enum Source {
+    /// The leader's answer, with the index of the entry.
+    Leader(u64),
+    /// This node's state, with the index of its last entry.
+    OwnState(u64),
 }
 
 /// Why an attempt ended without an answer.
@@ -130,33 +140,47 @@ impl Inner {
         let committed = self.with_leader(until, |leader| {
             // An earlier attempt may have succeeded.
             if attempts > 0
-                && let Some(outcome) = self.shared.state().recent().find(&proposal_id)
+                && let Some((outcome, state_index)) = self.own_outcome(&proposal_id)
             {
-                let known = Ok((outcome.clone(), 0));
-                return Box::pin(async { known });
+                return Box::pin(std::future::ready(Ok((outcome, Source::OwnState(state_index)))));
             }
             attempts = attempts.saturating_add(1);
-            Box::pin(self.propose_at(leader, command.clone()))
+            let attempt = self.propose_at(leader, command.clone());
+            Box::pin(attempt.map_ok(|(outcome, index)| (outcome, Source::Leader(index))))
         });
-        let committed = committed.await;
-        match committed {
-            Ok((outcome, index)) => {
-                // The outcome is certain. Wait until this Region has applied its own change.
-                let own_change = async {
-                    // The index is 0 for an outcome from this Region's own state.
-                    self.check_index(index, if index == 0 { 0 } else { applied })?;
-                    self.applied_at_least(index, until).await
-                };
-                own_change.await.map_err(|stopped| match stopped {
-                    ControlLogError::NoMajority { .. } => ControlLogError::NoMajority { sent: true },
-                    other @ (ControlLogError::Stopped | ControlLogError::EarlierVersions) => other,
-                })?;
-                // An earlier attempt may have an entry before this one in the log, and that entry took effect.
-                let is_index_known = attempts == 1 && index > 0;
-                Ok(Committed { outcome, index: is_index_known.then_some(index) })
-            }
-            Err(error) => self.outcome_after_deadline(proposal_id, error, attempts > 0),
-        }
+        let (outcome, source) = match committed.await {
+            Ok(committed) => committed,
+            Err(error) => return self.outcome_after_deadline(proposal_id, error, attempts > 0),
+        };
+
+        // The outcome is certain. Wait until this Region has applied its own change, and the observer has heard of it.
+        let own_change = async {
+            // Only a leader's index can show that the log has diverged.
+            let (index, applied_before) = match source {
+                Source::Leader(index) => (index, applied),
+                Source::OwnState(index) => (index, 0),
+            };
+            self.check_index(index, applied_before)?;
+            self.applied_at_least(index, until).await
+        };
+        own_change.await.map_err(|stopped| match stopped {
+            ControlLogError::NoMajority { .. } => ControlLogError::NoMajority { sent: true },
+            other @ (ControlLogError::Stopped | ControlLogError::EarlierVersions) => other,
+        })?;
+
+        // An earlier attempt may have an entry before this one in the log, and that entry took effect.
+        let index = match source {
+            Source::Leader(index) if attempts == 1 => Some(index),
+            Source::Leader(_) | Source::OwnState(_) => None,
+        };
+        Ok(Committed { outcome, index })
+    }
+
+    /// Returns the outcome of a proposal if this node's state has it, with the index of that state. The state changes
+    /// before the observer is called, so callers see the change only once that index counts as applied.
+    fn own_outcome(&self, proposal_id: &ProposalId) -> Option<(ControlOutcome, u64)> {
+        let (state, index) = self.shared.state_at_index();
+        Some((state.recent().find(proposal_id)?.clone(), index))
     }
 
     /// Proposes once at the leader in a Region, and returns the outcome with its index. A node whose log has diverged
@@ -176,8 +200,9 @@ impl Inner {
         error: ControlLogError,
         sent: bool,
     ) -> Result<Committed, ControlLogError> {
-        match (self.shared.state().recent().find(&proposal_id), error) {
-            (Some(outcome), _) => Ok(Committed { outcome: outcome.clone(), index: None }),
+        let applied = self.own_outcome(&proposal_id).filter(|(_, state_index)| self.applied_index() >= *state_index);
+        match (applied, error) {
+            (Some((outcome, _)), _) => Ok(Committed { outcome, index: None }),
             (None, ControlLogError::NoMajority { .. }) => Err(ControlLogError::NoMajority { sent }),
             (None, other @ (ControlLogError::Stopped | ControlLogError::EarlierVersions)) => Err(other),
         }

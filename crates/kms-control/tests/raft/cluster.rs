@@ -2,7 +2,7 @@
 
 use crate::harness::{
     Cluster, ELECTION_MAX, TIMEOUT, access, create_key, eventually, late_key, material_of, proposal_id, region,
-    registered,
+    register, registered,
 };
 use kms_control::ControlRole;
 use kms_core::control::{
@@ -374,6 +374,38 @@ async fn a_repeated_proposal_takes_effect_once() {
     }
     let again = ControlOutcome::Refused(Refusal::KeyExists);
     assert_eq!(outcomes, [ControlOutcome::Done, ControlOutcome::Done, again]);
+}
+
+/// A node's state has an outcome before its observer has published the change. The clock runs, because the observer blocks.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proposal_without_an_answer_returns_only_after_the_observer_has_its_change() {
+    let cluster = Cluster::start().await;
+    let leader = cluster.leader_among(&[0, 1, 2]).await;
+    let (follower, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let (node, id) = (cluster.node(follower), proposal_id(9, 1));
+
+    let stall = cluster.observers[follower].stall();
+    let is_in_state = || node.state().recent().find(&id).map(drop);
+    tokio::select! {
+        early = node.propose_as(id, register(7)) => panic!("the leader's answer was enough: {early:?}"),
+        () = eventually("the outcome in the follower's state", is_in_state) => {}
+    }
+
+    // The first attempt fails, and the second finds the outcome.
+    cluster.refuse_calls(follower, leader);
+    cluster.refuse_calls(follower, third);
+    let repeated = tokio::time::timeout(Duration::from_millis(500), node.propose_as(id, register(7))).await;
+    assert_matches!(repeated, Err(_));
+
+    // The first attempt lasts until the deadline.
+    cluster.cut_calls(follower, leader);
+    cluster.cut_calls(follower, third);
+    assert_eq!(node.propose_as(id, register(7)).await, Err(ControlLogError::NoMajority { sent: true }));
+
+    drop(stall);
+    cluster.heal();
+    assert_eq!(node.propose_as(id, register(7)).await.unwrap().outcome, ControlOutcome::Done);
+    assert_eq!(registered(&cluster.observers[follower].seen().state, follower), 7);
 }
 
 #[tokio::test(start_paused = true)]

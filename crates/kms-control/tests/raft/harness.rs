@@ -20,7 +20,7 @@ use relay::{Relay, Route};
 use socket::Address;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -510,6 +510,8 @@ impl Clock for FixedClock {
 #[derive(Debug, Default)]
 pub struct Recorder {
     seen: Mutex<Seen>,
+    /// See [`Recorder::stall`].
+    stall: Mutex<Option<mpsc::Receiver<()>>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -525,10 +527,23 @@ impl Recorder {
     pub fn seen(&self) -> Seen {
         self.seen.lock().unwrap().clone()
     }
+
+    /// Makes the report of the next registration wait until the result is dropped. Needs a runtime with several threads.
+    pub fn stall(&self) -> mpsc::Sender<()> {
+        let (sender, receiver) = mpsc::channel();
+        *self.stall.lock().unwrap() = Some(receiver);
+        sender
+    }
 }
 
 impl ControlObserver for Recorder {
     fn applied(&self, index: u64, changes: &[ControlChange], _effects: &[ControlEffect]) {
+        let is_registration = changes.iter().any(|change| matches!(change, ControlChange::PutRegion(_)));
+        let stall = self.stall.lock().unwrap().take_if(|_| is_registration);
+        if let Some(stall) = stall {
+            tokio::task::block_in_place(|| stall.recv_timeout(TIMEOUT).unwrap_err());
+        }
+
         let mut seen = self.seen.lock().unwrap();
         assert!(index == seen.index + 1 || index == 0, "index {index} after {}", seen.index);
         seen.index = index;
