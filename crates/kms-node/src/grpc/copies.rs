@@ -22,6 +22,7 @@ use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -38,12 +39,25 @@ const DESTRUCTION_DEADLINE: Duration = Duration::from_secs(60 * 60);
 pub(crate) struct CopiesService {
     handles: Arc<Handles>,
     shutdown: CancellationToken,
+    /// Held during a pass over all keys.
+    passing: Arc<Mutex<()>>,
 }
 
 impl CopiesService {
     /// Answers for a node until `shutdown`.
     pub(crate) fn new(handles: Arc<Handles>, shutdown: CancellationToken) -> Self {
-        Self { handles, shutdown }
+        Self { handles, shutdown, passing: Arc::default() }
+    }
+
+    /// Runs a pass over all keys on another thread. With many keys it takes seconds, and this runtime also serves Raft.
+    /// Passes run one at a time, because one continues after its caller has given up.
+    async fn pass<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+        let guard = Arc::clone(&self.passing).lock_owned().await;
+        let done = tokio::task::spawn_blocking(move || {
+            let _guard = guard;
+            work()
+        });
+        done.await.map_err(|error| Status::internal(error.to_string()))
     }
 }
 
@@ -53,24 +67,7 @@ impl Copies for CopiesService {
         _: Request<pb::CountCopiesRequest>,
     ) -> Result<Response<pb::CountCopiesResponse>, Status> {
         let survey = Survey::take(&self.handles, &BTreeSet::new()).await;
-        let found = survey.copies().redundancy();
-        let enabled = survey.copies().enabled();
-        let named = |keys: &[KeyId]| texts(keys.iter().take(NAMED_MAX));
-        Ok(Response::new(pb::CountCopiesResponse {
-            least_copies: found.least_copies.map(|copies| copies as u64),
-            without_copy_count: found.without_copy.len() as u64,
-            without_copy: named(&found.without_copy),
-            unknown_count: found.unknown.len() as u64,
-            unknown: named(&found.unknown),
-            enabled: Some(pb::EnabledCopies {
-                least: enabled.least.map(|copies| copies as u64),
-                partly_disabled_count: enabled.partly_disabled.len() as u64,
-                partly_disabled: named(&enabled.partly_disabled),
-                only_in: enabled.only_in.iter().map(|(region, keys)| (region.to_string(), *keys)).collect(),
-                disabled_count: enabled.disabled,
-            }),
-            silent: survey.silent,
-        }))
+        Ok(Response::new(self.pass(move || count(survey)).await?))
     }
 
     async fn plan_loss(
@@ -89,8 +86,8 @@ impl Copies for CopiesService {
         drop(self.handles.control.read_barrier(CATCH_UP_DEADLINE).await);
         let departing = BTreeSet::from([region]);
         let survey = Survey::take(&self.handles, &departing).await;
-        let plan = survey.copies().plan(&departing, departure);
-        Ok(Response::new(futures::stream::iter(parts(&plan, survey.silent)).map(Ok).boxed()))
+        let messages = self.pass(move || parts(&survey.copies().plan(&departing, departure), survey.silent)).await?;
+        Ok(Response::new(futures::stream::iter(messages).map(Ok).boxed()))
     }
 
     async fn await_destruction(
@@ -111,6 +108,28 @@ impl Copies for CopiesService {
             }
         };
         Ok(Response::new(futures::stream::once(outcome).filter_map(std::future::ready).boxed()))
+    }
+}
+
+/// Counts the usable and the enabled copies of all keys.
+fn count(survey: Survey) -> pb::CountCopiesResponse {
+    let found = survey.copies().redundancy();
+    let enabled = survey.copies().enabled();
+    let named = |keys: &[KeyId]| texts(keys.iter().take(NAMED_MAX));
+    pb::CountCopiesResponse {
+        least_copies: found.least_copies.map(|copies| copies as u64),
+        without_copy_count: found.without_copy.len() as u64,
+        without_copy: named(&found.without_copy),
+        unknown_count: found.unknown.len() as u64,
+        unknown: named(&found.unknown),
+        enabled: Some(pb::EnabledCopies {
+            least: enabled.least.map(|copies| copies as u64),
+            partly_disabled_count: enabled.partly_disabled.len() as u64,
+            partly_disabled: named(&enabled.partly_disabled),
+            only_in: enabled.only_in.iter().map(|(region, keys)| (region.to_string(), *keys)).collect(),
+            disabled_count: enabled.disabled,
+        }),
+        silent: survey.silent,
     }
 }
 
