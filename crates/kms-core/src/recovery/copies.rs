@@ -14,7 +14,7 @@ pub use loss::{AffectedKey, Departure, Loss, LossPlan};
 pub use redundancy::Redundancy;
 pub use resealing::Resealing;
 
-use crate::control::{ControlState, KeySet, MemberStanding};
+use crate::control::{ControlState, Holder, KeySet, MemberStanding};
 use crate::regional::{KeyRecord, Lifecycle, RegionalState};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::BTreeMap;
@@ -56,11 +56,11 @@ pub enum Report {
     Has,
 }
 
-/// Returns whether a Region has a usable copy of the version of a key that `report` is about.
+/// Returns whether a Region has a usable copy of the version of a key that `report` is about. `set` must be one of
+/// `control`.
 #[must_use]
-pub fn availability(control: &ControlState, key_id: &KeyId, region: &RegionName, report: Report) -> Availability {
-    let is_held = !key_id.is_multi_region() || control.key_set(key_id).is_some_and(|set| set.is_held_by(region));
-    if !is_held {
+pub fn availability(control: &ControlState, set: &KeySet, region: &RegionName, report: Report) -> Availability {
+    if !set.is_held_by(region) {
         return Availability::Absent(Absence::NotHeld);
     }
     if !control.takes_keys(region) {
@@ -99,6 +99,17 @@ impl StoredKey {
             is_disabled: record.lifecycle == Lifecycle::Disabled,
         }
     }
+
+    /// Returns what the store reports about a version, or without one about the key resource. `holder` is the entry of
+    /// the store's Region in the key set.
+    fn report(&self, holder: Option<&Holder>, material_id: Option<&KeyMaterialId>) -> Report {
+        // The Region destroys a resource from before it was removed from the key set and added again.
+        let is_former = holder.is_some_and(|holder| holder.added_at != self.created_at);
+        if is_former || material_id.is_some_and(|id| !self.materials.contains(id)) {
+            return Report::Lacks;
+        }
+        if self.awaits_deletion { Report::AwaitsDeletion } else { Report::Has }
+    }
 }
 
 /// The keys in the store of one Region.
@@ -125,29 +136,23 @@ pub struct Copies<'a> {
 impl Copies<'_> {
     /// Returns whether a Region has a usable copy of a material version.
     #[must_use]
-    pub fn of(&self, key_id: &KeyId, material_id: &KeyMaterialId, region: &RegionName) -> Availability {
-        availability(self.control, key_id, region, self.report(key_id, Some(material_id), region))
+    pub fn of(&self, set: &KeySet, material_id: &KeyMaterialId, region: &RegionName) -> Availability {
+        availability(self.control, set, region, self.report(set, Some(material_id), region))
     }
 
     /// Returns whether a Region has the key with a usable copy of every version that may have ciphertext.
     #[must_use]
     pub fn has_whole_key(&self, set: &KeySet, region: &RegionName) -> bool {
-        let resource = availability(self.control, &set.key_id, region, self.report(&set.key_id, None, region));
+        let resource = availability(self.control, set, region, self.report(set, None, region));
         resource == Availability::Usable
-            && activated(set).all(|material_id| self.of(&set.key_id, material_id, region) == Availability::Usable)
+            && activated(set).all(|material_id| self.of(set, material_id, region) == Availability::Usable)
     }
 
     /// Returns what a Region reports about a version, or without one about the key resource.
-    fn report(&self, key_id: &KeyId, material_id: Option<&KeyMaterialId>, region: &RegionName) -> Report {
+    fn report(&self, set: &KeySet, material_id: Option<&KeyMaterialId>, region: &RegionName) -> Report {
         let Some(inventory) = self.inventories.get(region) else { return Report::Silent };
-        let holder = self.control.key_set(key_id).and_then(|set| set.holders.get(region));
-        // The Region destroys a resource from before it was removed from the key set and added again.
-        let stored = inventory.get(key_id).filter(|stored| holder.is_none_or(|it| it.added_at == stored.created_at));
-        match stored.filter(|stored| material_id.is_none_or(|id| stored.materials.contains(id))) {
-            None => Report::Lacks,
-            Some(stored) if stored.awaits_deletion => Report::AwaitsDeletion,
-            Some(_) => Report::Has,
-        }
+        let Some(stored) = inventory.get(&set.key_id) else { return Report::Lacks };
+        stored.report(set.holders.get(region), material_id)
     }
 }
 

@@ -31,8 +31,7 @@ impl Copies<'_> {
     pub fn enabled(&self) -> EnabledCopies {
         let mut found = EnabledCopies::default();
         for set in self.control.key_sets().filter(|set| !self.is_being_deleted(set)) {
-            let staying =
-                set.holders.keys().filter(|region| self.report(&set.key_id, None, region) != Report::AwaitsDeletion);
+            let staying = set.holders.keys().filter(|region| self.report(set, None, region) != Report::AwaitsDeletion);
             let (disabled, enabled): (Vec<_>, Vec<_>) = staying.partition(|region| self.is_disabled(set, region));
             if enabled.is_empty() {
                 found.disabled = found.disabled.saturating_add(1);
@@ -48,10 +47,7 @@ impl Copies<'_> {
             }
 
             let count = |material_id| {
-                enabled
-                    .iter()
-                    .filter(|region| self.of(&set.key_id, material_id, region) == Availability::Usable)
-                    .count()
+                enabled.iter().filter(|region| self.of(set, material_id, region) == Availability::Usable).count()
             };
             found.least = activated(set).map(count).chain(found.least).min();
         }

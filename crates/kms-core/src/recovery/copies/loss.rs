@@ -100,7 +100,7 @@ impl<'a> Copies<'a> {
         for set in self.control.key_sets().filter(|set| departing.iter().any(|region| set.is_held_by(region))) {
             let key = self.affected(set, departing);
             let is_lost = |material_id: &&KeyMaterialId| {
-                let is_usable = |region| self.of(&set.key_id, material_id, region) == Availability::Usable;
+                let is_usable = |region| self.of(set, material_id, region) == Availability::Usable;
                 !key.holders.iter().any(is_usable) && self.ends_with(set, material_id, departing, departure)
             };
             let mut lost: BTreeSet<KeyMaterialId> = activated(set).filter(is_lost).copied().collect();
@@ -171,8 +171,8 @@ impl<'a> Copies<'a> {
         };
         let is_ready = |region: &RegionName| set.holders.get(region).is_some_and(|it| it.status == HolderStatus::Ready);
         let is_unknown = |region: &RegionName| {
-            let report = self.report(&set.key_id, None, region);
-            super::availability(self.control, &set.key_id, region, report) == Availability::Unknown
+            let report = self.report(set, None, region);
+            super::availability(self.control, set, region, report) == Availability::Unknown
         };
         let mut successors = staying(&|region| self.has_whole_key(set, region) && is_ready(region));
         successors.sort_by_key(|region| self.is_disabled(set, region));
@@ -203,8 +203,14 @@ impl<'a> Copies<'a> {
             None => key_id.is_multi_region() && !is_recorded(key_id, id),
         };
         let stays = |key_id: &KeyId, id: &KeyMaterialId| {
-            let mut staying = self.inventories.keys().filter(|it| !departing.contains(*it) && control.takes_keys(it));
-            staying.any(|region| self.report(key_id, Some(id), region) == Report::Has)
+            let mut staying = self
+                .inventories
+                .iter()
+                .filter(|(region, _)| !departing.contains(*region) && control.takes_keys(region));
+            staying.any(|(region, keys)| {
+                let holder = control.key_set(key_id).and_then(|set| set.holders.get(region));
+                keys.get(key_id).is_some_and(|stored| stored.report(holder, Some(id)) == Report::Has)
+            })
         };
         let stored = departing.iter().filter_map(|region| self.inventories.get(region)).flatten();
         let versions = stored.flat_map(|(key_id, key)| key.materials.iter().map(|id| (*key_id, *id)));
@@ -239,7 +245,7 @@ impl<'a> Copies<'a> {
     ) -> bool {
         set.holders.iter().filter(|(region, _)| departing.contains(*region)).any(|(region, holder)| {
             let has_box = !set.is_external() && !holder.unopened.contains(material_id);
-            let on_disk = self.report(&set.key_id, Some(material_id), region) != Report::Lacks;
+            let on_disk = self.report(set, Some(material_id), region) != Report::Lacks;
             let keys_are_kept = self.control.region(region).is_some_and(|it| !it.recovery.wrapped_keys.is_empty());
             let opens_box_again = has_box && keys_are_kept && departure == Departure::Disk;
             (has_box || on_disk) && !opens_box_again

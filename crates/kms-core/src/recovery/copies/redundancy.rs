@@ -35,12 +35,12 @@ impl Copies<'_> {
     }
 
     pub(super) fn is_being_deleted(&self, set: &KeySet) -> bool {
-        set.holders.keys().all(|region| self.report(&set.key_id, None, region) == Report::AwaitsDeletion)
+        set.holders.keys().all(|region| self.report(set, None, region) == Report::AwaitsDeletion)
     }
 
     /// Returns the numbers of usable and of unknown copies of a version.
     fn count(&self, set: &KeySet, material_id: &KeyMaterialId) -> (usize, usize) {
-        let with = |wanted| set.holders.keys().filter(|it| self.of(&set.key_id, material_id, it) == wanted).count();
+        let with = |wanted| set.holders.keys().filter(|it| self.of(set, material_id, it) == wanted).count();
         (with(Availability::Usable), with(Availability::Unknown))
     }
 }

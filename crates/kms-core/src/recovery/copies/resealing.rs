@@ -25,7 +25,7 @@ impl Copies<'_> {
             let (mut is_lost, mut is_unknown, before) = (false, false, found.materials);
             for version in &set.materials {
                 let others = set.holders.keys().filter(|other| *other != region);
-                let copies: Vec<_> = others.map(|other| self.of(&set.key_id, &version.material_id, other)).collect();
+                let copies: Vec<_> = others.map(|other| self.of(set, &version.material_id, other)).collect();
                 // A Region seals material again until it destroys the key.
                 if copies
                     .iter()

@@ -332,8 +332,9 @@ impl Restorer {
         set.holders.iter().filter(|(region, _)| **region != self.region).all(|(region, holder)| {
             let is_imported = set.material(id).is_some_and(|version| version.imported_by.contains(region));
             let lacks = if set.is_external() { !is_imported } else { holder.unopened.contains(id) };
-            let found = availability(control, &set.key_id, region, if lacks { Report::Lacks } else { Report::Silent });
-            matches!(found, Availability::Absent(Absence::NoMaterial | Absence::GivenUp))
+            let report = if lacks { Report::Lacks } else { Report::Silent };
+            let found = control.key_set(&set.key_id).map(|present| availability(control, present, region, report));
+            matches!(found, Some(Availability::Absent(Absence::NoMaterial | Absence::GivenUp)))
         })
     }
 

@@ -61,7 +61,8 @@ fn remove(log: &mut Log, inventories: &Inventories, node_id: u64, region: Region
 fn only_a_present_holder_that_has_the_material_and_keeps_it_has_a_usable_copy() {
     let mut log = log();
     let of = |log: &Log, inventories: &Inventories, version, region| {
-        Copies { control: &log.state, inventories }.of(&key(), &material(version), &region)
+        let set = log.state.key_set(&key()).unwrap();
+        Copies { control: &log.state, inventories }.of(set, &material(version), &region)
     };
     let mut inventories = answers(&log, &[(b(), &[1])]);
     assert_eq!(of(&log, &inventories, 1, a()), Availability::Unknown);

@@ -22,7 +22,7 @@ impl<'a> Probed<'a> {
 
     /// Returns whether a Region has a usable copy of a key's newest material.
     pub(crate) fn is_usable(&self, control: &ControlState, set: &KeySet, region: &RegionName) -> bool {
-        availability(control, &set.key_id, region, self.report(control, set, region)) == Availability::Usable
+        availability(control, set, region, self.report(control, set, region)) == Availability::Usable
     }
 
     fn report(&self, control: &ControlState, set: &KeySet, region: &RegionName) -> Report {
