@@ -25,7 +25,7 @@ pub(crate) fn check(config: &NodeConfig, store: &dyn Store) -> anyhow::Result<()
 If the cluster runs version 0.6, start that version again, and run its `meridian upgrade finish` first.
 Otherwise migrate the cluster (docs/upgrades.md#migrate-a-cluster):
   1. Stop all Regions. Before that, resolve what the former version's `meridian status` reports.
-  2. Copy their data directories and backup folders. The copies are the only way back.
+  2. Copy their data directories and backup folders. A rollback needs these copies.
   3. Start each Region once with `meridian node --migrate`, or with MERIDIAN_MIGRATE=true.
   4. Run `meridian upgrade finish`.
 If the other Regions are at level {floor} or later already, leave them running, and take steps 2 and 3 for this Region alone."
