@@ -8,6 +8,7 @@ mod aliases;
 mod audit;
 mod backup;
 mod backup_folder;
+mod blocking;
 mod cluster;
 mod connection_use;
 mod copies;

@@ -64,6 +64,8 @@ impl ControlNode {
         with_single_region: bool,
     ) -> Result<InventoryPage, NoAnswer> {
         if *region == self.inner.config.region {
+            // Raft runs between two pages.
+            tokio::task::yield_now().await;
             return Ok(self.inner.ports.local.inventory(after, with_single_region));
         }
         let link = self.answering_link(region)?;

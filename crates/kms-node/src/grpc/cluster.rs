@@ -9,6 +9,7 @@ mod unlock;
 
 pub(super) use key_counts::KeyCounts;
 
+use super::blocking::on_own_thread;
 use super::recording::Call;
 use super::{pages, status, volumes};
 use crate::node::audit;
@@ -156,7 +157,9 @@ impl ClusterService {
 impl Cluster for ClusterService {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         self.handles.settle().await;
-        Ok(Response::new(self.report(&KeyCounts::take(&self.handles, &self.handles.control.status().peers))))
+        let handles = Arc::clone(&self.handles);
+        let counts = on_own_thread(move || KeyCounts::take(&handles, &handles.control.status().peers)).await?;
+        Ok(Response::new(self.report(&counts)))
     }
 
     async fn list_keys(&self, request: Request<pb::ListKeysRequest>) -> Result<Response<pb::ListKeysResponse>, Status> {

@@ -8,6 +8,7 @@ pub(super) use consent::{Consent, give_up};
 pub(super) use probed::Probed;
 pub(super) use survey::Survey;
 
+use super::blocking::on_own_thread;
 use super::gate;
 use super::recording::Call;
 use crate::node::handles::Handles;
@@ -22,7 +23,6 @@ use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -39,25 +39,12 @@ const DESTRUCTION_DEADLINE: Duration = Duration::from_secs(60 * 60);
 pub(crate) struct CopiesService {
     handles: Arc<Handles>,
     shutdown: CancellationToken,
-    /// Held during a pass over all keys.
-    passing: Arc<Mutex<()>>,
 }
 
 impl CopiesService {
     /// Answers for a node until `shutdown`.
     pub(crate) fn new(handles: Arc<Handles>, shutdown: CancellationToken) -> Self {
-        Self { handles, shutdown, passing: Arc::default() }
-    }
-
-    /// Runs a pass over all keys on another thread. With many keys it takes seconds, and this runtime also serves Raft.
-    /// Passes run one at a time, because one continues after its caller has given up.
-    async fn pass<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-        let guard = Arc::clone(&self.passing).lock_owned().await;
-        let done = tokio::task::spawn_blocking(move || {
-            let _guard = guard;
-            work()
-        });
-        done.await.map_err(|error| Status::internal(error.to_string()))
+        Self { handles, shutdown }
     }
 }
 
@@ -67,7 +54,7 @@ impl Copies for CopiesService {
         _: Request<pb::CountCopiesRequest>,
     ) -> Result<Response<pb::CountCopiesResponse>, Status> {
         let survey = Survey::take(&self.handles, &BTreeSet::new()).await;
-        Ok(Response::new(self.pass(move || count(survey)).await?))
+        Ok(Response::new(on_own_thread(move || count(survey)).await?))
     }
 
     async fn plan_loss(
@@ -86,7 +73,8 @@ impl Copies for CopiesService {
         drop(self.handles.control.read_barrier(CATCH_UP_DEADLINE).await);
         let departing = BTreeSet::from([region]);
         let survey = Survey::take(&self.handles, &departing).await;
-        let messages = self.pass(move || parts(&survey.copies().plan(&departing, departure), survey.silent)).await?;
+        let messages =
+            on_own_thread(move || parts(&survey.copies().plan(&departing, departure), survey.silent)).await?;
         Ok(Response::new(futures::stream::iter(messages).map(Ok).boxed()))
     }
 

@@ -2,6 +2,7 @@
 
 mod disable;
 
+use super::blocking::on_own_thread;
 use super::recording::{Call, record_move};
 use super::status::{check_count, from_control_log, invalid};
 use crate::node::handles::Handles;
@@ -26,6 +27,26 @@ pub(super) struct FailoverService {
 impl FailoverService {
     pub(super) const fn new(handles: Arc<Handles>) -> Self {
         Self { handles }
+    }
+}
+
+/// Returns one page of a plan.
+fn plan_page(handles: &Handles, from: Option<&RegionName>, after: Option<&KeyId>) -> pb::PlanPromotionsResponse {
+    let page = handles.service.plan_promotions(from, after);
+    let published = handles.service.published();
+    let keys = page.keys.into_iter().map(|(set, obstacle)| pb::PlannedPromotion {
+        key_id: set.key_id.to_string(),
+        primary_region: set.primary.to_string(),
+        epoch: set.epoch,
+        replica_regions: set.holders.keys().filter(|region| **region != set.primary).map(ToString::to_string).collect(),
+        is_not_enabled: set.is_not_enabled_in_primary(),
+        is_disabled_here: published.key(&set.key_id).is_some_and(|entry| entry.state() == KeyState::Disabled),
+        obstacle: obstacle.unwrap_or_default(),
+    });
+    pb::PlanPromotionsResponse {
+        keys: keys.collect(),
+        next_after: page.next_after.map(|key_id| key_id.to_string()).unwrap_or_default(),
+        waiting_rotations: page.waiting_rotations.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -96,27 +117,8 @@ impl Failover for FailoverService {
         if after.is_none() {
             self.handles.control.read_barrier(BARRIER_DEADLINE).await.map_err(|error| from_control_log(&error))?;
         }
-        let page = self.handles.service.plan_promotions(from.as_ref(), after.as_ref());
-        let published = self.handles.service.published();
-        let keys = page.keys.into_iter().map(|(set, obstacle)| pb::PlannedPromotion {
-            key_id: set.key_id.to_string(),
-            primary_region: set.primary.to_string(),
-            epoch: set.epoch,
-            replica_regions: set
-                .holders
-                .keys()
-                .filter(|region| **region != set.primary)
-                .map(ToString::to_string)
-                .collect(),
-            is_not_enabled: set.is_not_enabled_in_primary(),
-            is_disabled_here: published.key(&set.key_id).is_some_and(|entry| entry.state() == KeyState::Disabled),
-            obstacle: obstacle.unwrap_or_default(),
-        });
-        Ok(Response::new(pb::PlanPromotionsResponse {
-            keys: keys.collect(),
-            next_after: page.next_after.map(|key_id| key_id.to_string()).unwrap_or_default(),
-            waiting_rotations: page.waiting_rotations.iter().map(ToString::to_string).collect(),
-        }))
+        let handles = Arc::clone(&self.handles);
+        on_own_thread(move || plan_page(&handles, from.as_ref(), after.as_ref())).await.map(Response::new)
     }
 
     async fn promote_keys(

@@ -5,7 +5,8 @@ mod key_access;
 mod keys;
 mod properties;
 
-use super::cluster::ClusterService;
+use super::blocking::on_own_thread;
+use super::cluster::{ClusterService, KeyCounts};
 use super::identity::CallerLookup;
 use super::status;
 use crate::node::api::Front;
@@ -25,7 +26,7 @@ pub(super) struct InspectionService {
     handles: Arc<Handles>,
     api: Arc<Front>,
     callers: Arc<CallerLookup>,
-    census: CensusCache,
+    census: Arc<CensusCache>,
     /// Added to the state's revision, which begins at zero with every start.
     first_revision: u64,
 }
@@ -33,7 +34,12 @@ pub(super) struct InspectionService {
 impl InspectionService {
     pub(super) fn new(handles: Arc<Handles>, api: Arc<Front>, callers: Arc<CallerLookup>) -> Self {
         let first_revision = handles.clock.now().millis() << 20;
-        Self { handles, api, callers, census: CensusCache::default(), first_revision }
+        Self { handles, api, callers, census: Arc::default(), first_revision }
+    }
+
+    async fn read_census(&self) -> Result<(Arc<KeyCounts>, pb::Census), Status> {
+        let (census, handles) = (Arc::clone(&self.census), Arc::clone(&self.handles));
+        on_own_thread(move || census.read(&handles)).await
     }
 }
 
@@ -59,7 +65,7 @@ impl Inspection for InspectionService {
     async fn poll(&self, _: Request<pb::PollRequest>) -> Result<Response<pb::PollResponse>, Status> {
         let (handles, region) = (&self.handles, self.handles.service.region());
         let revision = self.first_revision.wrapping_add(handles.service.published().revision());
-        let (counts, census) = self.census.read(handles);
+        let (counts, census) = self.read_census().await?;
         let totals = CallMetrics::totals(&[&self.api.metrics, &self.api.xks_metrics, &handles.requests.calls]);
         let ends = handles.tls.certificate_ends().into_iter().map(|end| {
             (end.certificate.to_owned(), u64::try_from(end.ends_at).unwrap_or_default().saturating_mul(1_000))
@@ -91,7 +97,8 @@ impl Inspection for InspectionService {
     }
 
     async fn find_keys(&self, request: Request<pb::FindKeysRequest>) -> Result<Response<pb::FindKeysResponse>, Status> {
-        keys::find(&self.handles, request.get_ref()).map(Response::new)
+        let handles = Arc::clone(&self.handles);
+        on_own_thread(move || keys::find(&handles, request.get_ref())).await?.map(Response::new)
     }
 
     async fn inspect_key(
@@ -106,7 +113,8 @@ impl Inspection for InspectionService {
         &self,
         request: Request<pb::ListAliasesRequest>,
     ) -> Result<Response<pb::ListAliasesResponse>, Status> {
-        keys::aliases(&self.handles, request.get_ref()).map(Response::new)
+        let handles = Arc::clone(&self.handles);
+        on_own_thread(move || keys::aliases(&handles, request.get_ref())).await?.map(Response::new)
     }
 
     async fn list_key_properties(
@@ -114,7 +122,7 @@ impl Inspection for InspectionService {
         request: Request<pb::ListKeyPropertiesRequest>,
     ) -> Result<Response<pb::ListKeyPropertiesResponse>, Status> {
         let handles = Arc::clone(&self.handles);
-        on_own_thread(move || properties::list(&handles, request.get_ref())).await
+        on_own_thread(move || properties::list(&handles, request.get_ref())).await?.map(Response::new)
     }
 
     async fn list_key_access(
@@ -123,7 +131,7 @@ impl Inspection for InspectionService {
     ) -> Result<Response<pb::ListKeyAccessResponse>, Status> {
         let handles = Arc::clone(&self.handles);
         let callers = Arc::clone(&self.callers);
-        on_own_thread(move || key_access::list(&handles, &callers, request.into_inner())).await
+        on_own_thread(move || key_access::list(&handles, &callers, request.into_inner())).await?.map(Response::new)
     }
 
     async fn find_grants(
@@ -131,14 +139,6 @@ impl Inspection for InspectionService {
         request: Request<pb::FindGrantsRequest>,
     ) -> Result<Response<pb::FindGrantsResponse>, Status> {
         let handles = Arc::clone(&self.handles);
-        on_own_thread(move || properties::find_grants(&handles, request.get_ref())).await
+        on_own_thread(move || properties::find_grants(&handles, request.get_ref())).await?.map(Response::new)
     }
-}
-
-/// Runs a reading that takes milliseconds where it delays no request for cryptography.
-async fn on_own_thread<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, Status> + Send + 'static,
-) -> Result<Response<T>, Status> {
-    let ended = tokio::task::spawn_blocking(read).await;
-    ended.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
 }

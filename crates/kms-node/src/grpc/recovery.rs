@@ -1,5 +1,6 @@
 //! `meridian.cluster.v1.Recovery`: what this Region has after the loss of a majority, and the survivors' new group.
 
+use super::blocking::on_own_thread;
 use super::copies::{Survey, texts};
 use super::pages;
 use super::recording::Call;
@@ -23,21 +24,20 @@ impl RecoveryService {
     pub(crate) fn new(handles: Arc<Handles>) -> Self {
         Self { handles }
     }
+}
 
-    /// Returns a page of the keys whose primary Region is lost, or of whose material no survivor has a usable copy.
-    async fn affected_keys(&self, lost: &BTreeSet<RegionName>, after: Option<KeyId>) -> (Vec<pb::AffectedKey>, bool) {
-        let survey = Survey::take(&self.handles, &BTreeSet::new()).await;
-        let affected = survey.copies().after_loss_of(lost);
-        let described =
-            affected.iter().filter(|(set, _)| Some(set.key_id) > after).map(|(set, usable_in)| pb::AffectedKey {
-                key_id: set.key_id.to_string(),
-                account: set.account.to_string(),
-                primary_region: set.primary.to_string(),
-                living_regions: texts(usable_in),
-                disabled_regions: texts(usable_in.iter().filter(|region| survey.copies().is_disabled(set, region))),
-            });
-        pages::fill(described, usize::MAX, pages::PAGE_BYTES_MAX)
-    }
+/// Returns a page of the keys whose primary Region is lost, or of whose material no survivor has a usable copy.
+fn affected_keys(survey: &Survey, lost: &BTreeSet<RegionName>, after: Option<KeyId>) -> (Vec<pb::AffectedKey>, bool) {
+    let affected = survey.copies().after_loss_of(lost);
+    let described =
+        affected.iter().filter(|(set, _)| Some(set.key_id) > after).map(|(set, usable_in)| pb::AffectedKey {
+            key_id: set.key_id.to_string(),
+            account: set.account.to_string(),
+            primary_region: set.primary.to_string(),
+            living_regions: texts(usable_in),
+            disabled_regions: texts(usable_in.iter().filter(|region| survey.copies().is_disabled(set, region))),
+        });
+    pages::fill(described, usize::MAX, pages::PAGE_BYTES_MAX)
 }
 
 impl Recovery for RecoveryService {
@@ -53,7 +53,8 @@ impl Recovery for RecoveryService {
         let control = &self.handles.control;
         let survey = control.survey().map_err(|error| Status::internal(error.to_string()))?;
         let (affected_keys, truncated) = if request.with_keys || !lost.is_empty() {
-            self.affected_keys(&lost, after).await
+            let copies = Survey::take(&self.handles, &BTreeSet::new()).await;
+            on_own_thread(move || affected_keys(&copies, &lost, after)).await?
         } else {
             (Vec::new(), false)
         };

@@ -1,5 +1,6 @@
 //! Sealing and signing keys of Regions as operators see and confirm them.
 
+use super::blocking::on_own_thread;
 use super::copies::Survey;
 use crate::node::handles::Handles;
 use crate::node::membership::registration::fingerprint_of;
@@ -31,7 +32,8 @@ pub(super) async fn describe(
     let waits = line.recovery.unconfirmed.as_ref();
     let sealing_key_is_new = waits.map(|new| new.sealing_public_key != line.sealing_public_key);
     let reseal = if request.with_loss && sealing_key_is_new == Some(true) {
-        Some(reseal_plan(handles, &line).await)
+        let (survey, line) = (Survey::take(handles, &BTreeSet::new()).await, Arc::clone(&line));
+        Some(on_own_thread(move || reseal_plan(&survey, &line)).await?)
     } else {
         None
     };
@@ -61,11 +63,9 @@ pub(super) async fn describe(
     })
 }
 
-/// Asks the other Regions which material they can seal to a new key of this one.
-async fn reseal_plan(handles: &Handles, line: &RegionEntry) -> pb::ResealPlan {
-    let survey = Survey::take(handles, &BTreeSet::new()).await;
-    let copies = survey.copies();
-    let found = copies.resealing(&line.region);
+/// Returns which material the other Regions can seal to a new key of this one.
+fn reseal_plan(survey: &Survey, line: &RegionEntry) -> pb::ResealPlan {
+    let found = survey.copies().resealing(&line.region);
     let named = |keys: &[KeyId]| keys.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let silent = survey.silent.iter().filter(|silent| silent.region != line.region.as_str());
     pb::ResealPlan {

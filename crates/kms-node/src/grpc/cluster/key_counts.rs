@@ -4,10 +4,8 @@ use crate::grpc::copies::Probed;
 use crate::node::handles::Handles;
 use crate::node::keys::unreachable_primaries;
 use kms_control::PeerProbe;
-use kms_core::control::KeySet;
 use kms_types::{KeyId, Timestamp};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 #[derive(Debug)]
 pub(crate) struct KeyCounts {
@@ -34,33 +32,43 @@ pub(crate) struct KeyCounts {
 }
 
 impl KeyCounts {
-    /// Counts the keys of this Region's states, with what the peers reported last.
+    /// Counts the keys of this Region's states, with what the peers reported last. Blocks for a pass over all keys.
     pub(crate) fn take(handles: &Handles, peers: &[PeerProbe]) -> Self {
         let region = handles.service.region();
         let probed = Probed::new(handles, peers);
         let without_backup = handles.backups.keys_without_backup(handles.service.published());
         let stranded = unreachable_primaries::count(&handles.service, peers).into_iter();
         let by_unreachable_primary = stranded.map(|(region, keys)| (region.to_string(), keys)).collect();
-        handles.service.published().read(|regional, control| {
-            let living = |set: &Arc<KeySet>| {
-                let mut enabled = set.holders.keys().filter(|holder| !set.is_disabled_in(holder)).peekable();
-                enabled.peek()?;
-                Some(enabled.filter(|holder| probed.is_usable(control, set, holder)).count())
-            };
-            let held = || control.key_sets().filter(|set| set.is_held_by(region));
-            let resources = regional.multi_region_keys().count();
-            Self {
-                keys: regional.key_count(),
-                held: held().count(),
-                single_region: regional.key_count().saturating_sub(resources),
-                key_sets: control.key_sets().count(),
-                least_living_holders: control.key_sets().filter_map(living).min(),
-                staged: held().filter(|set| set.staged().is_some()).count(),
-                pending_deletion: regional.pending_deletion_count(),
-                next_deletion: regional.next_deletion(),
-                without_backup,
-                by_unreachable_primary,
+
+        // The published state would stay locked during the pass, and changes would wait for it.
+        let control = handles.control.state();
+        let (mut key_sets, mut held, mut staged) = (0, 0, 0);
+        let mut least_living_holders = None;
+        for set in control.key_sets() {
+            key_sets += 1;
+            if set.is_held_by(region) {
+                held += 1;
+                staged += usize::from(set.staged().is_some());
             }
+
+            let mut enabled = set.holders.keys().filter(|holder| !set.is_disabled_in(holder)).peekable();
+            if enabled.peek().is_some() {
+                let living = enabled.filter(|holder| probed.is_usable(&control, set, holder)).count();
+                least_living_holders = Some(living.min(least_living_holders.unwrap_or(living)));
+            }
+        }
+
+        handles.service.published().read(|regional, _| Self {
+            keys: regional.key_count(),
+            held,
+            single_region: regional.key_count().saturating_sub(regional.multi_region_keys().count()),
+            key_sets,
+            least_living_holders,
+            staged,
+            pending_deletion: regional.pending_deletion_count(),
+            next_deletion: regional.next_deletion(),
+            without_backup,
+            by_unreachable_primary,
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Checks that a removal or replacement loses no more than the operator agreed to, at the moment when the node acts.
 
 use super::survey::{BARRIER_DEADLINE, Survey};
+use crate::grpc::blocking::on_own_thread;
 use crate::node::handles::Handles;
 use kms_core::control::{MembershipBody, Refusal};
 use kms_core::recovery::copies::{Copies, Departure, Loss, LossPlan};
@@ -77,7 +78,7 @@ pub(crate) async fn give_up<F: Future<Output = Result<(), Status>>>(
         if let Err(cause) = &closed {
             survey.discard(region, cause.to_string());
         }
-        let plan = survey.copies().plan(&departing, departure);
+        let (plan, survey) = on_own_thread(move || (survey.copies().plan(&departing, departure), survey)).await?;
         consent.check(region, &plan.loss)?;
         let commands = commands(survey.copies(), &plan).map_err(|it| Status::failed_precondition(it.to_string()))?;
         for command in commands {

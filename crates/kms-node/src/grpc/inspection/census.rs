@@ -50,7 +50,7 @@ impl CensusCache {
             revision,
             circumstances,
             counts: Arc::new(KeyCounts::take(handles, &peers)),
-            regions: published.read(|_, control| by_region(control)),
+            regions: by_region(&handles.control.state()),
             at: Instant::now(),
         });
         let age = u64::try_from(counted.at.elapsed().as_millis()).unwrap_or(u64::MAX);
