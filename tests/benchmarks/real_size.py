@@ -4,7 +4,7 @@ Usage: `python -m benchmarks.real_size MERIDIAN [KEYS]`. Prints its figures.
 
 It creates keys in three Regions, rotates a tenth, kills and starts a node, moves all keys away from a dead Region and
 back, brings a Region back with an empty disk, and restarts each node as an upgrade does. It fails if a call in a
-running Region fails. TMPDIR must be on a disk.
+running Region fails, or if an open console causes an election. TMPDIR must be on a disk.
 """
 
 import re
@@ -28,6 +28,7 @@ from harness.signed import Connection
 
 HOSTS = {US: "127.0.0.2", EU: "127.0.0.3", AP: "127.0.0.4"}
 STEP_SECONDS = 3_600
+PLAN_SECONDS = 60
 MIB = 1 << 20
 
 
@@ -54,6 +55,8 @@ def create_while_planning(cluster: Installed, count: int) -> list[str]:
         times.append(time.monotonic())
         return key
 
+    settle(cluster)
+    term = metric(cluster, US, "meridian_raft_term")
     with scene.started(cluster.binary, "--cluster", cluster.file) as console, ThreadPoolExecutor(1) as pool:
         console.cookie = console.request(console.link.removeprefix(console.base)).headers["Set-Cookie"].split(";")[0]
 
@@ -61,13 +64,13 @@ def create_while_planning(cluster: Installed, count: int) -> list[str]:
             figures = re.findall(r'class="badge \w+">([\d,]+)<', console.request(f"move?from={US}").text)
             return sum(int(figure.replace(",", "")) for figure in figures)
 
-        settle(cluster)
-        until("the console has a plan", planned)
+        eventually("the console has a plan", planned, PLAN_SECONDS)
         before, creation = planned(), pool.submit(for_each, cluster, US, range(count), timed)
         while not creation.done():
             lacking = times[max(0, planned() - before) :]
             oldest = max(oldest, time.monotonic() - lacking[0] if lacking else 0)
             time.sleep(0.5)
+    equal(metric(cluster, US, "meridian_raft_term"), term, "the Raft term after the console was open")
     print(f"  the console's plan was at most {oldest:.1f} s old", flush=True)
     return creation.result()
 
