@@ -3,7 +3,7 @@
 
 use super::World;
 use super::losses::versions;
-use kms_core::control::{KeySet, MemberStanding};
+use kms_core::control::{HolderStatus, KeySet, MemberStanding};
 use kms_core::recovery::copies::{self, Copies, Departure, Inventories, LossPlan};
 use kms_types::{KeyMaterialId, RegionName};
 use std::collections::BTreeSet;
@@ -52,6 +52,12 @@ impl World {
         self.standing(at) == Some(MemberStanding::Present) && record.is_some_and(|it| it.has_material(material_id))
     }
 
+    /// Returns whether the primary Region has yet to try a new key's box.
+    fn is_being_created(&self, set: &KeySet) -> bool {
+        let is_missing = self.site(&set.primary).is_some_and(|at| self.resource(at, &set.key_id).is_none());
+        is_missing && set.holders.values().all(|it| it.status != HolderStatus::Ready && it.unopened.is_empty())
+    }
+
     /// Checks that every key has as many copies as `status` reports, and that it names the keys without any.
     pub(crate) fn check_status(&self) -> Result<(), String> {
         let Some(through) = self.with_majority() else { return Ok(()) };
@@ -65,7 +71,7 @@ impl World {
             let Some(copies) = activated(set).map(count).min() else { continue };
             let is_named = found.without_copy.contains(&set.key_id) || found.unknown.contains(&set.key_id);
             let is_true = found.least_copies.is_some_and(|least| least <= copies) && (copies > 0 || is_named);
-            if !is_true && !set.holders.keys().all(is_deleted) {
+            if !is_true && !set.holders.keys().all(is_deleted) && !self.is_being_created(set) {
                 return Err(format!("plan: {} has {copies} copies, and status reports {found:?}", set.key_id));
             }
             if copies > 0 && found.without_copy.contains(&set.key_id) {

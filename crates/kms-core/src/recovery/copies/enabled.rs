@@ -30,7 +30,7 @@ impl Copies<'_> {
     #[must_use]
     pub fn enabled(&self) -> EnabledCopies {
         let mut found = EnabledCopies::default();
-        for set in self.control.key_sets().filter(|set| !self.is_being_deleted(set)) {
+        for set in self.counted_keys() {
             let staying = set.holders.keys().filter(|region| self.report(set, None, region) != Report::AwaitsDeletion);
             let (disabled, enabled): (Vec<_>, Vec<_>) = staying.partition(|region| self.is_disabled(set, region));
             if enabled.is_empty() {

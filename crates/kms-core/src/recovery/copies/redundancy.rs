@@ -1,11 +1,12 @@
 //! How many Regions the multi-Region keys can still lose.
 
-use super::{Availability, Copies, Report, activated};
-use crate::control::KeySet;
+use super::{Absence, Availability, Copies, Report, activated, availability};
+use crate::control::{Holder, HolderStatus, KeySet};
 use kms_types::{KeyId, KeyMaterialId};
+use std::sync::Arc;
 
 /// The usable copies of all multi-Region keys. Keys whose deletion is scheduled in all their Regions do not count, nor
-/// do keys that never had material.
+/// do keys that never had material, or that their primary Region is still installing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redundancy {
     /// The lowest number of usable copies of any version of any key. `None` if no key counts.
@@ -21,7 +22,7 @@ impl Copies<'_> {
     #[must_use]
     pub fn redundancy(&self) -> Redundancy {
         let mut found = Redundancy::default();
-        for set in self.control.key_sets().filter(|set| !self.is_being_deleted(set)) {
+        for set in self.counted_keys() {
             let counts = activated(set).map(|material_id| self.count(set, material_id));
             let Some((usable, unknown)) = counts.min() else { continue };
             found.least_copies = Some(found.least_copies.map_or(usable, |least| least.min(usable)));
@@ -32,6 +33,21 @@ impl Copies<'_> {
             }
         }
         found
+    }
+
+    pub(super) fn counted_keys(&self) -> impl Iterator<Item = &Arc<KeySet>> {
+        self.control.key_sets().filter(|set| !self.is_being_created(set) && !self.is_being_deleted(set))
+    }
+
+    /// Returns whether a new key is in the control log, but not yet in the store of its primary Region. A key whose box
+    /// does not open there will never be.
+    fn is_being_created(&self, set: &KeySet) -> bool {
+        let is_new = |holder: &Holder| holder.status != HolderStatus::Ready && holder.unopened.is_empty();
+        if !set.holders.values().all(is_new) {
+            return false;
+        }
+        let in_primary = availability(self.control, set, &set.primary, self.report(set, None, &set.primary));
+        in_primary == Availability::Absent(Absence::NoMaterial)
     }
 
     pub(super) fn is_being_deleted(&self, set: &KeySet) -> bool {

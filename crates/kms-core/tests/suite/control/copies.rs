@@ -1,9 +1,12 @@
 //! Usable copies, the plans that count them, and the commands of a removal.
 
-use super::{Log, a, activate, b, key, material};
-use kms_core::control::{ControlBody, ControlChange, KeyEnd, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal};
+use super::{Log, a, activate, b, create, key, material};
+use kms_core::control::{
+    ControlBody, ControlChange, FormatLevel, KeyEnd, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal,
+    RegionRole, RegisterRegion,
+};
 use kms_core::recovery::copies::{Absence, Availability, Copies, Departure, Inventories, Loss, LossPlan, StoredKey};
-use kms_types::{KeyId, Origin, RegionName, RotationType};
+use kms_types::{KeyId, KeySpec, Origin, RegionName, RotationType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -209,6 +212,33 @@ fn status_counts_the_version_with_the_fewest_usable_copies() {
     assert_eq!(count(&whole), (Some(1), 0, 0));
     stored(&mut whole, &b()).awaits_deletion = true;
     assert_eq!(count(&whole), (None, 0, 0));
+}
+
+#[test]
+fn status_does_not_call_a_key_lost_that_its_primary_region_is_still_installing() {
+    let mut log = Log::at_level(FormatLevel::LATEST);
+    let region = RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
+    log.does(&a(), ControlBody::RegisterRegion(region));
+    log.does(&a(), create(KeySpec::SymmetricDefault));
+    let count = |log: &Log, inventories: &Inventories| {
+        let copies = Copies { control: &log.state, inventories };
+        let found = copies.redundancy();
+        assert_eq!(copies.enabled().least, found.least_copies);
+        (found.least_copies, found.without_copy.len(), found.unknown.len())
+    };
+    let empty = Inventories::from([(a(), BTreeMap::new())]);
+    assert_eq!(count(&log, &empty), (None, 0, 0));
+    assert_eq!(count(&log, &answers(&log, &[(a(), &[1])])), (Some(1), 0, 0), "installed");
+    assert_eq!(count(&log, &Inventories::new()), (Some(0), 0, 1), "a silent Region");
+
+    let mut unopened = log.clone();
+    let (added_at, materials) = (log.added_at(&a()), [material(1)].into());
+    let report = RecoveryBody::ReportUnopened { key_id: key(), added_at, materials, checksum: None };
+    unopened.does(&a(), ControlBody::Recovery(report));
+    assert_eq!(count(&unopened, &empty), (Some(0), 1, 0), "a box that does not open");
+
+    log.report_ready(&a());
+    assert_eq!(count(&log, &empty), (Some(0), 1, 0), "a lost disk");
 }
 
 #[test]
