@@ -1,6 +1,7 @@
 """The operator's restores, and the way back after the control log has lost changes."""
 
 import contextlib
+import json
 import re
 import time
 from pathlib import Path
@@ -125,30 +126,36 @@ def accept_lost_shared_changes(run: Run) -> None:
             run.site.insist("region", "stop-waiting", region, "--yes")
 
 
-def describe(run: Run, region: str, key: Key) -> dict[str, Any] | None:
+def describe_as_operator(run: Run, key: Key) -> dict[str, Any]:
+    return json.loads(run.site.insist("keys", "describe", key.id, "--output", "json"))
+
+
+def key_state(run: Run, region: str, key: Key) -> str | None:
+    """Returns the state of a key in a Region, or None if the Region does not have it."""
     connection = run.traffic.keys[region].connection
     connection.http.close()
     answer = ask(connection, "DescribeKey", {"KeyId": key.id}, "NotFoundException", "DependencyTimeoutException")
-    # A Region says this of an unknown key while its folder has a replica that must be replicated again.
+    # A rolled-back Region serves no key while its folder has a replica that must be replicated again.
+    if answer.code == "DependencyTimeoutException" and "serves no keys" in answer.message:
+        holders = describe_as_operator(run, key)["holders"]
+        return next((holder["key_state"] for holder in holders if holder["region"] == region), None)
+    # Another Region with such a folder says this of an unknown key.
     if answer.code == "DependencyTimeoutException" and "not restored all changes" not in answer.message:
         raise NoAnswer(f"DescribeKey {key.id}: {answer}")
-    return answer.json.get("KeyMetadata")
+    return answer.json.get("KeyMetadata", {}).get("KeyState")
 
 
 def is_dropped(run: Run, region: str, key: Key, since: float) -> bool:
     """Returns whether a replica is missing that only the lost end of the control log had."""
     first = run.ledger.writes[Cell(region, key.id, "policy")][0]
     is_new_replica = first.answered >= since and not first.value.startswith(region)
-    return is_new_replica and not run.ledger.is_due(region, key.id, run.site.now()) and not describe(run, region, key)
+    return is_new_replica and not run.ledger.is_due(region, key.id, run.site.now()) and not key_state(run, region, key)
 
 
 def replicate_again(run: Run, region: str, key: Key) -> None:
     """Makes a new replica as the key's owner. It may have new properties, but must get the former one's material."""
     run.say(f"{region}: replicate {key.id} again")
-    described = next(filter(None, (describe(run, other, key) for other in REGIONS)), None)
-    if described is None:
-        fail(f"no Region has {key.id}")
-    owner = run.traffic.keys[described["MultiRegionConfiguration"]["PrimaryKey"]["Region"]]
+    owner = run.traffic.keys[describe_as_operator(run, key)["key"]["primary_region"]]
     if key.material and run.ledger.last(owner.cell(key, MATERIAL)) == ABSENT:
         # As at AWS, a primary key that waits for its import cannot be replicated.
         owner.change_import(key)
@@ -166,6 +173,4 @@ def replicate_again(run: Run, region: str, key: Key) -> None:
     aliases = (Cell(region, alias, ALIAS) for alias in ALIASES)
     cells |= {cell: ABSENT for cell in aliases if run.ledger.may_be(cell, key.id)}
     owner.record({cell: value for cell, value in cells.items() if cell.name != MATERIAL}, sent, False)
-    run.site.until(
-        f"{key.id} in {region}", lambda: (describe(run, region, key) or {}).get("KeyState", "Creating") != "Creating"
-    )
+    run.site.until(f"{key.id} in {region}", lambda: key_state(run, region, key) not in (None, "Creating"))
