@@ -184,6 +184,13 @@ impl KeyHistory {
         self.holdings.iter().any(|it| it.material_id == *id && matches!(it.ended, Some((_, HoldingEnd::Withdrawn))))
     }
 
+    /// Returns whether the history is complete, and no Region has ever reported material of the key as installed.
+    #[must_use]
+    pub fn has_no_installation(&self) -> bool {
+        let is_complete = !self.reconstructed && !self.restored && self.dropped == 0;
+        is_complete && self.holdings.iter().all(|holding| holding.installed.is_none())
+    }
+
     /// Returns the holdings that have not ended.
     pub fn open(&self) -> impl Iterator<Item = &Holding> {
         self.holdings.iter().filter(|holding| holding.ended.is_none())

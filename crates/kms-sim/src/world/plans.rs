@@ -3,7 +3,7 @@
 
 use super::World;
 use super::losses::versions;
-use kms_core::control::{HolderStatus, KeySet, MemberStanding};
+use kms_core::control::{KeySet, MemberStanding};
 use kms_core::recovery::copies::{self, Copies, Departure, Inventories, LossPlan};
 use kms_types::{KeyMaterialId, RegionName};
 use std::collections::BTreeSet;
@@ -52,10 +52,12 @@ impl World {
         self.standing(at) == Some(MemberStanding::Present) && record.is_some_and(|it| it.has_material(material_id))
     }
 
-    /// Returns whether the primary Region has yet to try a new key's box.
+    /// Returns whether the primary Region has yet to store a key's first material.
     fn is_being_created(&self, set: &KeySet) -> bool {
-        let is_missing = self.site(&set.primary).is_some_and(|at| self.resource(at, &set.key_id).is_none());
-        is_missing && set.holders.values().all(|it| it.status != HolderStatus::Ready && it.unopened.is_empty())
+        let record = self.site(&set.primary).and_then(|at| self.resource(at, &set.key_id));
+        let is_stored = |id| record.is_some_and(|record| record.has_material(id));
+        let is_new = self.latest.state.history(&set.key_id).is_some_and(|history| history.has_no_installation());
+        is_new && !activated(set).all(is_stored) && set.holders.values().all(|it| it.unopened.is_empty())
     }
 
     /// Checks that every key has as many copies as `status` reports, and that it names the keys without any.

@@ -1,12 +1,12 @@
 //! How many Regions the multi-Region keys can still lose.
 
-use super::{Absence, Availability, Copies, Report, activated, availability};
-use crate::control::{Holder, HolderStatus, KeySet};
+use super::{Absence, Availability, Copies, Report, activated};
+use crate::control::KeySet;
 use kms_types::{KeyId, KeyMaterialId};
 use std::sync::Arc;
 
 /// The usable copies of all multi-Region keys. Keys whose deletion is scheduled in all their Regions do not count, nor
-/// do keys that never had material, or that their primary Region is still installing.
+/// do keys that never had material, or whose first material their primary Region is still storing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redundancy {
     /// The lowest number of usable copies of any version of any key. `None` if no key counts.
@@ -39,15 +39,14 @@ impl Copies<'_> {
         self.control.key_sets().filter(|set| !self.is_being_created(set) && !self.is_being_deleted(set))
     }
 
-    /// Returns whether a new key is in the control log, but not yet in the store of its primary Region. A key whose box
-    /// does not open there will never be.
+    /// Returns whether a key's first material is in the control log, but not yet in the store of its primary Region.
+    /// Material whose box does not open there will never be.
     fn is_being_created(&self, set: &KeySet) -> bool {
-        let is_new = |holder: &Holder| holder.status != HolderStatus::Ready && holder.unopened.is_empty();
-        if !set.holders.values().all(is_new) {
+        let is_new = self.control.history(&set.key_id).is_some_and(|history| history.has_no_installation());
+        if !is_new || set.holders.values().any(|holder| !holder.unopened.is_empty()) {
             return false;
         }
-        let in_primary = availability(self.control, set, &set.primary, self.report(set, None, &set.primary));
-        in_primary == Availability::Absent(Absence::NoMaterial)
+        activated(set).any(|id| self.of(set, id, &set.primary) == Availability::Absent(Absence::NoMaterial))
     }
 
     pub(super) fn is_being_deleted(&self, set: &KeySet) -> bool {

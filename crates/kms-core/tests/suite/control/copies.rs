@@ -228,6 +228,7 @@ fn status_does_not_call_a_key_lost_that_its_primary_region_is_still_installing()
     };
     let empty = Inventories::from([(a(), BTreeMap::new())]);
     assert_eq!(count(&log, &empty), (None, 0, 0));
+    assert_eq!(count(&log, &answers(&log, &[(a(), &[])])), (None, 0, 0), "the resource comes before its material");
     assert_eq!(count(&log, &answers(&log, &[(a(), &[1])])), (Some(1), 0, 0), "installed");
     assert_eq!(count(&log, &Inventories::new()), (Some(0), 0, 1), "a silent Region");
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use kms_core::control::{KeySet, OfferImportedMaterial, ReportImport};
+use kms_core::recovery::copies::{Copies, Inventories};
 use kms_core::regional::{ImportMaterial, KeyRecord};
 use kms_types::{ImportType, KeyState};
 
@@ -82,6 +83,20 @@ fn an_external_key_has_no_material_at_first_and_never_a_box() {
     let boxed = log.stage(2, RotationType::OnDemand);
     log.refuses(&a(), boxed, Refusal::NotRotatable);
     log.refuses(&a(), schedule(90, 100), Refusal::NotRotatable);
+}
+
+#[test]
+fn status_calls_imported_material_lost_only_if_a_region_has_had_it() {
+    let mut log = Log::with_external_key(KeySpec::SymmetricDefault);
+    let inventories = Inventories::from([a(), b()].map(|region| (region, BTreeMap::new())));
+    let lost = |log: &Log| Copies { control: &log.state, inventories: &inventories }.redundancy().without_copy;
+
+    log.does(&a(), offer(1));
+    assert_eq!(lost(&log), [], "the first import is under way");
+    log.reports(&a(), 1, true);
+    assert_eq!(lost(&log), [key()], "a lost disk");
+    log.reports(&a(), 1, false);
+    assert_eq!(lost(&log), [key()], "deleted or expired material");
 }
 
 #[test]
