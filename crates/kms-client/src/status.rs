@@ -35,7 +35,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// How long after a node's start the cluster may still be settling, and the pause between two readings in that time.
+/// How long after a node's start or stop the cluster may still be settling, and the pause between two readings in that time.
 const SETTLING_TIME: Duration = Duration::from_secs(3);
 const SETTLING_PAUSE: Duration = Duration::from_millis(100);
 
@@ -113,19 +113,22 @@ pub async fn read(client: &Client) -> Result<Status> {
     Ok(Status::of(answers, redundancy))
 }
 
-/// Reads the state of the cluster like [`read`]. If a node has just started, and the cluster is not healthy yet, it reads again
-/// for a moment: the other Regions notice that node only with their next probe.
+/// Reads the state of the cluster like [`read`]. If a node has just started or may just have stopped, it reads again for a
+/// moment: the other Regions notice that only with their next probe.
 ///
 /// # Errors
 /// As [`read`].
 pub async fn read_settled(client: &Client) -> Result<Status> {
-    let deadline = Instant::now() + SETTLING_TIME;
+    let first_began = Instant::now();
     loop {
+        let began = Instant::now();
         let status = read(client).await?;
-        let has_young_node =
-            answered(&status.regions).any(|(_, region)| Duration::from_millis(region.uptime_ms) < SETTLING_TIME);
-        let may_settle = has_young_node && status.regions_up == status.regions.len();
-        if status.problem.is_none() || !may_settle || Instant::now() >= deadline {
+
+        // A reading waits for silent Regions, so the answers of the others are as old as its beginning.
+        let is_late_enough = began - first_began >= SETTLING_TIME;
+        // A reading that runs out of time would blame the Regions that answer.
+        let has_time = client.change_timeout() > began.elapsed() + SETTLING_TIME;
+        if is_late_enough || !has_time || !status.may_settle() {
             return Ok(status);
         }
         tokio::time::sleep(SETTLING_PAUSE).await;
@@ -192,6 +195,13 @@ impl Status {
             problem,
             regions: answers,
         }
+    }
+
+    /// Returns whether the next probes between the Regions may change the verdicts.
+    fn may_settle(&self) -> bool {
+        let is_young = |(_, it): (_, &RegionStatus)| Duration::from_millis(it.uptime_ms) < SETTLING_TIME;
+        let has_just_started = self.regions_up == self.regions.len() && answered(&self.regions).any(is_young);
+        self.problem.is_some() && (has_just_started || absence::is_disputed(&self.regions))
     }
 
     /// Returns whether a Region has refused this client, and none has given its status. Trying again does not help.

@@ -9,8 +9,19 @@ pub(super) fn down(answers: &[StatusAnswer]) -> Vec<String> {
         let mut views = answered(answers).flat_map(|(_, it)| &it.peers).filter(|peer| peer.region == name).peekable();
         views.peek().is_some() && views.all(|peer| !peer.reachable && peer.role != Role::Witness)
     };
+    silent(answers).filter(|name| is_down(name)).map(str::to_owned).collect()
+}
+
+/// Returns whether a Region that does not answer this client has answered the last probe of another Region.
+pub(super) fn is_disputed(answers: &[StatusAnswer]) -> bool {
+    let mut reached = answered(answers).flat_map(|(_, it)| &it.peers).filter(|peer| peer.reachable);
+    reached.any(|peer| silent(answers).any(|name| name == peer.region))
+}
+
+/// Returns the Regions that have given this client no sign of life.
+fn silent(answers: &[StatusAnswer]) -> impl Iterator<Item = &str> {
     let is_silent = |(_, it): &&StatusAnswer| it.as_ref().is_err_and(|it| !it.is_refusal() && !it.is_handshake());
-    answers.iter().filter(is_silent).map(|(region, _)| region.to_string()).filter(|name| is_down(name)).collect()
+    answers.iter().filter(is_silent).map(|(region, _)| region.as_str())
 }
 
 /// Returns a sentence about each of them. No other Region knows how many such keys and aliases they have.
