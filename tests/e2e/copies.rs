@@ -115,6 +115,47 @@ async fn lost_regions_hold_no_copy_and_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_calls_no_key_lost_while_it_is_created() {
+    let cluster = started().await;
+    let us = cluster.kms(US);
+    let create = async || {
+        for _ in 0..10 {
+            keys::create_primary(&us).await;
+        }
+    };
+    let watch = async {
+        loop {
+            let status = status(&cluster).await;
+            assert_eq!(status["keys_without_usable_copy"], 0, "{}", status["outlook"]);
+        }
+    };
+
+    tokio::select! {
+        _ = futures::future::join_all((0..16).map(|_| create())) => {}
+        () = watch => {}
+    }
+    assert_eq!(status(&cluster).await["keys_without_usable_copy"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_does_not_count_a_region_that_has_just_stopped() {
+    let mut cluster = started().await;
+    cluster.until_settled().await;
+
+    cluster.kill(US);
+    let after_one = status(&cluster).await;
+    assert_eq!(after_one["can_lose_before_control_changes_stop"], 0, "{}", after_one["outlook"]);
+
+    eventually("two Regions have a leader", || async {
+        (status(&cluster).await["control_changes_work"] == true).then_some(())
+    })
+    .await;
+    cluster.kill(EU);
+    let after_two = status(&cluster).await;
+    assert_eq!(after_two["control_changes_work"], false, "{}", after_two["outlook"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commands_read_a_key_where_it_is_newest() {
     let cluster = Cluster::start();
     let [us, eu, ap] = REGIONS.map(|region| cluster.direct(region));
