@@ -19,6 +19,9 @@ use xaes_256_gcm::aead::{AeadInOut as _, KeyInit as _};
 const BOX_START: [u8; 2] = [1, b'B'];
 /// Length of a box with 32 bytes of material: header, encapsulated key of X-Wing, material, tag.
 const BOX_BYTES: usize = 8 + 1120 + 32 + 16;
+/// Start of the keys of wrapped KEKs in the store. A row's value does not identify one: the row of the lease has the same
+/// first bytes for one in 256 boot IDs.
+const KEK_PREFIX: &[u8] = b"hierarchy/kek/";
 
 /// A Region's data directory with its root key.
 #[derive(Debug)]
@@ -72,7 +75,8 @@ impl Offline {
         let in_files = crate::search::files(&directory.join("data/region-keks")).into_iter();
         let in_files = in_files.map(|path| std::fs::read(path).expect("readable"));
         // Earlier versions kept the KEKs in the store.
-        let in_store = own.iter().filter(|row| RegionKek::wrapped_epoch(row).is_ok()).cloned();
+        let is_kek = |keyspace: &Keyspace, key: &[u8]| *keyspace == Keyspace::Node && key.starts_with(KEK_PREFIX);
+        let in_store = rows.iter().filter(|(keyspace, key, _)| is_kek(keyspace, key)).map(|(.., value)| value.clone());
         let wrapped_keks: Vec<Vec<u8>> = in_files.chain(in_store).collect();
         let keks: Vec<RegionKek> =
             wrapped_keks.iter().map(|row| RegionKek::unwrap(row, &root_key, &region).expect("it opens")).collect();
