@@ -9,9 +9,12 @@ use base64::engine::general_purpose::STANDARD;
 use kms_core::control::FormatLevel;
 use meridian_tests::http1::RawRequest;
 use meridian_tests::sigv4::Signer;
-use meridian_tests::{Cluster, ClusterOptions, EU, US, blob, cli, eventually, keys, refused};
+use meridian_tests::{Cluster, ClusterOptions, EU, REGIONS, US, binary, blob, cli, eventually, keys, refused};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 const VERSION_0_3: &str = "v5";
 const CONTEXT: [(&str, &str); 1] = [("made", "by the released version")];
@@ -247,6 +250,34 @@ async fn the_folder_and_the_backup_file_of_version_0_3_each_restore_a_region() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_data_of_version_0_4_stays_usable_through_the_upgrade() {
     stays_usable("v6", FormatLevel::LATEST).await;
+}
+
+/// As on an overloaded machine, the Regions wait for the migration before `meridian dev` has accepted their copied stores.
+#[tokio::test]
+async fn a_copied_cluster_is_migrated_although_its_owner_stalls() {
+    let work = tempfile::tempdir().unwrap();
+    let mut unpack = Command::new("tar");
+    unpack.arg("--extract").arg("--file").arg(vectors().join("v6.tar.xz")).arg("--directory").arg(work.path());
+    assert!(unpack.status().unwrap().success());
+    let all_have_logged = async |texts: &[&str]| {
+        let log = |region| std::fs::read_to_string(work.path().join(region).join("node.log"));
+        let has_logged = |region| log(region).is_ok_and(|log| texts.iter().any(|text| log.contains(text)));
+        eventually(texts[0], || async { REGIONS.into_iter().all(has_logged).then_some(()) }).await;
+    };
+
+    let mut command = tokio::process::Command::new(binary::meridian());
+    command.arg("dev").arg("--data-dir").arg(work.path()).args(["--", "true"]);
+    let owner = command.stderr(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let pid = Pid::from_raw(owner.id().unwrap().cast_signed()).unwrap();
+    all_have_logged(&["being migrated"]).await;
+    kill_process(pid, Signal::STOP).unwrap();
+    // A Region catches up if the signal came too late.
+    all_have_logged(&["no majority of Regions within reach", "caught up with the control log"]).await;
+    kill_process(pid, Signal::CONT).unwrap();
+
+    let ended = tokio::time::timeout(Duration::from_mins(2), owner.wait_with_output()).await.unwrap().unwrap();
+    let printed = String::from_utf8_lossy(&ended.stderr);
+    assert!(ended.status.success() && printed.contains("was migrated"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -230,12 +230,16 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
         Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic, routes: proxies.routes() };
     let (shutdown, migrate, note) = (owner.shutdown.clone(), owner.migrate, owner.note);
     let markers: Vec<PathBuf> = data.seed_markers().collect();
+    // Regions that wait for a migration count as started even without a leader, so this runs until after the migration.
+    let mut unblocking = JoinSet::new();
+    unblocking.spawn(unblock_start(owner.unblock, note, base_port));
     let work = async {
         let mut tasks = JoinSet::new();
         let preparation = async {
             if options.data_dir.is_some() {
                 migrate_all(migrate, note, base_port, &regions).await?;
             }
+            drop(unblocking);
             if let Some(seed) = seed {
                 running.routes.hints.look_at_policies(seed.text());
                 seed.apply(&running.cluster, &holders, &running.routes.running()).await?;
@@ -363,12 +367,8 @@ impl Cluster<'_> {
                 (region, ready)
             });
         }
-        let accepted = unblock_start(self.owner.unblock, self.owner.note, self.base_port);
-        tokio::pin!(accepted);
-        let mut looking = true;
         while !waiting.is_empty() {
             tokio::select! {
-                () = &mut accepted, if looking => looking = false,
                 () = self.owner.shutdown.cancelled() => return Ok(false),
                 () = self.supervisor.reap() => {
                     let died = self.supervisor.in_state(ProcessState::Died);
