@@ -1,7 +1,7 @@
 //! The audit log on real processes: every request is recorded, and every modification of a log is detected and located.
 
 use crate::small_disk::SmallDisk;
-use meridian_tests::{Cluster, ClusterOptions, EU, REGIONS, US, aws, eventually, keys};
+use meridian_tests::{Cluster, ClusterOptions, EU, REGIONS, US, avoid_midnight, aws, eventually, keys};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ fn reconcile(directory: &Path) -> (i32, Value) {
     (answer.code, answer.json())
 }
 
-/// Returns the only file of a Region's log. A test that runs across midnight would have two.
+/// Returns the latest file of a Region's log.
 fn log_file(cluster: &Cluster, region: &str) -> PathBuf {
     let files = meridian_tests::search::files(&cluster.region_dir(region).join("data/audit"));
     let logs = files.into_iter().filter(|file| file.extension().is_some_and(|extension| extension == "jsonl"));
@@ -290,6 +290,7 @@ async fn an_unreachable_region_is_recorded_as_a_fault_and_its_return_as_a_recove
 
 #[tokio::test]
 async fn every_modification_of_a_stopped_regions_log_is_detected_and_located() {
+    avoid_midnight().await;
     let mut cluster = Cluster::start();
     let us = cluster.direct(US);
     let key_id = keys::create(&us).await;
@@ -347,6 +348,7 @@ fn rechained(cluster_id: &str, region: &str, lines: &[String], from: usize) -> V
 
 #[tokio::test]
 async fn a_rewritten_log_is_detected_by_reconciliation() {
+    avoid_midnight().await;
     let mut cluster = Cluster::start();
     let us = cluster.direct(US);
     let key_id = keys::create(&us).await;

@@ -2,7 +2,7 @@
 
 use crate::audit_mirror::{Running, countersigned, create, mirrored};
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, REGIONS, US, cli, search};
+use meridian_tests::{AP, EU, REGIONS, US, avoid_midnight, cli, search};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -87,6 +87,7 @@ async fn a_copy_of_an_archive_is_read_alone_with_the_records_from_before_a_lost_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_or_edited_segment_is_a_finding_and_hides_no_later_record() {
+    avoid_midnight().await;
     let cluster = Installed::start(&[EU], &[]).await;
     let archive = folder(&cluster, "archive");
     let mut keys = Vec::new();

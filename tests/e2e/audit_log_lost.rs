@@ -1,6 +1,6 @@
 //! A Region that loses its audit log can still start, and operators can see which records are missing.
 
-use meridian_tests::{AP, Cluster, US, cli, eventually, keys};
+use meridian_tests::{AP, Cluster, US, avoid_midnight, cli, eventually, keys};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
@@ -77,6 +77,7 @@ fn verify_saved(cluster: &Cluster, saved: &Path) {
 
 #[tokio::test]
 async fn a_lost_log_is_declared_and_the_region_can_restart() {
+    avoid_midnight().await;
     let mut cluster = Cluster::start();
     let mut known_records = Vec::new();
     let former = cluster.region_dir(AP).join("former");

@@ -1,7 +1,7 @@
 //! The audit log outlives its disk in a mirror, and a follower misses no record.
 
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, REGIONS, US, binary, cli, eventually};
+use meridian_tests::{AP, EU, REGIONS, US, avoid_midnight, binary, cli, eventually};
 use serde_json::{Value, json};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -73,6 +73,7 @@ pub(crate) async fn countersigned(cluster: &Installed, region: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_from_before_a_lost_disk_are_found_and_checked_and_the_gap_is_named() {
+    avoid_midnight().await;
     let mut cluster = Installed::make(&REGIONS, &[]);
     REGIONS.iter().for_each(|region| cluster.configure(region, "\n[audit]\ncheckpoint_interval = \"300ms\"\n"));
     cluster.start_all().await;
@@ -153,6 +154,7 @@ async fn a_region_that_silently_drops_its_newest_records_is_found_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_says_that_a_region_is_down_and_then_prints_each_of_its_records_once() {
+    avoid_midnight().await;
     let mut cluster = Installed::start(&[US, EU], &[]).await;
     let arguments = ["audit", "tail", "--follow", "--operation", "CreateKey", "--region", EU, "--output", "json"];
     let follower = Running::start(&cluster, &arguments).await;

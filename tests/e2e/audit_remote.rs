@@ -6,7 +6,7 @@ use kms_proto::cluster::v1::audit_client::AuditClient;
 use meridian_tests::cli::{self, Answer};
 use meridian_tests::installed::Installed;
 use meridian_tests::mutual_tls::{self, Identity};
-use meridian_tests::{EU, US, eventually};
+use meridian_tests::{EU, US, avoid_midnight, eventually};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -54,6 +54,7 @@ async fn start() -> Installed {
 
 #[tokio::test]
 async fn a_reader_finds_tampering_in_a_running_cluster() {
+    avoid_midnight().await;
     let mut cluster = start().await;
     let created = cluster.done(EU, "CreateKey", &json!({ "MultiRegion": true })).await;
     let key_id = created["KeyMetadata"]["KeyId"].as_str().unwrap();

@@ -3,7 +3,7 @@
 use crate::audit_mirror::Running;
 use kms_audit::derived_id;
 use meridian_tests::installed::Installed;
-use meridian_tests::{EU, cli, eventually, search};
+use meridian_tests::{EU, avoid_midnight, cli, eventually, search};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -97,6 +97,7 @@ async fn a_region_archives_and_its_mirror_deletes_old_segments_without_an_operat
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_archive_is_reported_and_the_files_of_a_former_log_in_it_stay() {
+    avoid_midnight().await;
     let mut cluster = Installed::make(&[EU], &[]);
     let audit = cluster.data_dir(EU).join("audit");
     std::fs::create_dir_all(&audit).unwrap();

@@ -5,7 +5,7 @@ use aws_sdk_cloudwatch::Client;
 use aws_sdk_cloudwatch::error::ProvideErrorMetadata as _;
 use aws_sdk_cloudwatch::primitives::DateTime;
 use aws_sdk_cloudwatch::types::{Dimension, DimensionFilter, Statistic};
-use meridian_tests::{Cluster, EU, US, aws, eventually, keys};
+use meridian_tests::{Cluster, EU, US, avoid_midnight, aws, eventually, keys};
 use std::time::{Duration, SystemTime};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -93,6 +93,7 @@ async fn requests_stay_counted_after_their_records_were_archived_and_the_node_ha
 
 #[tokio::test]
 async fn requests_stay_counted_after_a_truncation_of_the_log_and_a_crash() {
+    avoid_midnight().await;
     let mut cluster = Cluster::start();
     let key_id = keys::create(&cluster.direct(US)).await;
     for _ in 0..20 {

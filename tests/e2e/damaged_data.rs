@@ -1,11 +1,12 @@
 //! A start on damaged data ends with exit code 64, with which the systemd unit does not repeat it, and changes nothing.
 
 use meridian_tests::installed::Installed;
-use meridian_tests::{US, cli, search};
+use meridian_tests::{US, avoid_midnight, cli, search};
 use serde_json::json;
 
 #[tokio::test]
 async fn a_start_with_damaged_data_fails_and_is_not_repeated() {
+    avoid_midnight().await;
     let mut cluster = Installed::start(&[US], &[]).await;
     drop(cluster.done(US, "CreateKey", &json!({})).await);
     assert!(cluster.stop(US).success());

@@ -38,4 +38,4 @@ use fuser as _;
 pub use aws::{Kms, Refusal, blob, refused};
 pub use cluster::{AP, Cluster, ClusterOptions, EU, REGIONS, Shared, US};
 pub use skipping::skip;
-pub use waiting::{eventually, eventually_within};
+pub use waiting::{avoid_midnight, eventually, eventually_within};
