@@ -1,4 +1,6 @@
-"""Runs the scripts of `clients` and `acceptance`: `python -m run_scripts MERIDIAN [SCRIPT...]`.
+"""Runs the scripts of `clients` and `acceptance`: `python -m run_scripts MERIDIAN [--long | SCRIPT...]`.
+
+Without names it runs the scripts that are not in `LONG`, or with `--long` those that are.
 
 Scripts often wait, so one more runs than there are cores. Those that share a development cluster run in turn. No script
 begins after one has failed. `MERIDIAN_RECORDINGS` is the directory for recording all answers.
@@ -19,6 +21,25 @@ from harness.regions import PRINCIPALS
 # Scripts that depend on timeouts of a second or two, or on many RSA keys within a request's timeout. They run last,
 # with the machine to themselves.
 TIMED = {"acceptance.agent", "acceptance.applications", "acceptance.key_spec_matrix", "acceptance.scenarios"}
+# The pages' walk-throughs and the operators' tools. They take most of the time, and record no answers.
+LONG = {
+    "acceptance.agent_checks",
+    "acceptance.applications",
+    "acceptance.drills",
+    "acceptance.emulators",
+    "acceptance.grant_sync",
+    "acceptance.key_sets",
+    "acceptance.migration",
+    "acceptance.readiness",
+    "acceptance.readiness_company",
+    "acceptance.readiness_harm",
+    "acceptance.readiness_seeds",
+    "acceptance.readiness_summaries",
+    "acceptance.readiness_trust",
+    "acceptance.runbooks",
+    "acceptance.scenarios",
+    "acceptance.tour",
+}
 # A node generates key pairs at this nice value, and the scripts of the shared cluster need many. Other scripts get the
 # same value, or they would slow an RSA key down until its request times out.
 NICE = 5
@@ -140,9 +161,16 @@ def run_on_shared_cluster(scripts, binary, failed):
         run_in_turn(scripts, {"ENDPOINT": cluster.endpoint}, failed)
 
 
+def select(words: list[str]) -> list[str]:
+    """Returns the scripts that the command line asks for."""
+    if words == ["--long"]:
+        return [script for script in SCRIPTS if script in LONG]
+    return words or [script for script in SCRIPTS if script not in LONG]
+
+
 def main():
-    binary, *chosen = sys.argv[1:]
-    scripts, failed = chosen or list(SCRIPTS), []
+    binary, *words = sys.argv[1:]
+    scripts, failed = select(words), []
     shared = [script for script in scripts if "ENDPOINT" in SCRIPTS[script]]
     own = [script for script in scripts if script not in shared and script not in TIMED]
     known = {"MERIDIAN": binary}

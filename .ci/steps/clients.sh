@@ -1,10 +1,19 @@
 # shellcheck shell=bash
 # Steps that use the program with real clients, other tools and a browser.
 
-# Runs the scripts of tests/clients and tests/acceptance, and records the answers.
-# Run it after a change of the AWS API, or of a page whose commands are tested. Needs micromamba or
-# grpcurl.
+# Runs the scripts of tests/clients and the shorter ones of tests/acceptance, and records the answers.
+# Run it after a change of the AWS API, or of access control. Needs micromamba or grpcurl.
 step_clients() {
+  rm -rf "$WORK/recordings/clients"
+  MERIDIAN_RECORDINGS=$WORK/recordings/clients run_scripts
+}
+
+# Runs the long scripts of tests/acceptance: the README, the runbooks, scenarios, drills, the forecast and
+# `keys sync`. Takes 10 to 20 min.
+# Run it after a change of a command, or of a page whose commands are tested. Needs micromamba or grpcurl.
+step_acceptance() { run_scripts --long; }
+
+run_scripts() {
   client_tools
   newest_model
   type ip curl jq openssl >/dev/null 2>&1 || { apt-get update -qq && apt-get install -y -qq iproute2 curl jq openssl; }
@@ -12,11 +21,10 @@ step_clients() {
     { apt-get update -qq && apt-get install -y -qq --no-install-recommends softhsm2 opensc; }
   PATH=$PATH:$(realpath -m "$WORK/grpcurl/bin")
   debug_binary
-  rm -rf "$WORK/recordings/clients"
-  MERIDIAN_MODEL=$WORK/model MERIDIAN_RECORDINGS=$WORK/recordings/clients \
+  MERIDIAN_MODEL=$WORK/model \
     MERIDIAN_PROMTOOL=$WORK/prometheus/usr/bin/promtool MERIDIAN_RCLONE=$WORK/rclone/usr/bin/rclone \
     MERIDIAN_HAPROXY=$(realpath "$WORK/haproxy") MERIDIAN_NGINX=$(realpath "$WORK/nginx") \
-    python -m run_scripts "$TARGET/debug/meridian"
+    python -m run_scripts "$TARGET/debug/meridian" "$@"
 }
 
 # Compares the recorded answers with AWS's own API model, and the result with docs/conformance.md.

@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [advisories, release, chaos, seeds, disasters, snapshots, upgrades, tools, distance, links, packets, xks, floods, agent, readiness, etcd, standby, size, soak, fuzz, macos, packages]
+        step: [advisories, acceptance, release, chaos, seeds, disasters, snapshots, upgrades, tools, distance, links, packets, xks, floods, agent, readiness, etcd, standby, size, soak, fuzz, macos, packages]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}
