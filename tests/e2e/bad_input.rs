@@ -3,11 +3,11 @@
 use meridian_tests::http1::{self, RawRequest, RawResponse};
 use meridian_tests::sigv4::{Signer, time};
 use meridian_tests::{Cluster, EU, REGIONS, Shared, US, keys};
-use std::sync::OnceLock;
+use std::sync::{Mutex, Weak};
 
 fn cluster() -> Shared {
-    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    Shared(CLUSTER.get_or_init(Cluster::start))
+    static CLUSTER: Mutex<Weak<Cluster>> = Mutex::new(Weak::new());
+    Shared::get_or_start(&CLUSTER)
 }
 
 /// Returns status, name (without a namespace) and text of an error.

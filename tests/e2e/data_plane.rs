@@ -10,12 +10,12 @@ use kms_proto::kms::v1::{
 use meridian_tests::mutual_tls::{Identity, connect};
 use meridian_tests::{AP, Cluster, EU, Shared, US, blob, http1, keys};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
+use std::sync::{Mutex, Weak};
 use tonic::{Code, Status};
 
 fn cluster() -> Shared {
-    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    Shared(CLUSTER.get_or_init(Cluster::start))
+    static CLUSTER: Mutex<Weak<Cluster>> = Mutex::new(Weak::new());
+    Shared::get_or_start(&CLUSTER)
 }
 
 fn authority(cluster: &Cluster) -> PathBuf {

@@ -11,12 +11,12 @@ mod rotation;
 mod tags;
 
 use meridian_tests::{Cluster, Shared};
-use std::sync::OnceLock;
+use std::sync::{Mutex, Weak};
 
 /// Returns the cluster that all these tests share. Each test uses its own keys.
 pub(crate) fn cluster() -> Shared {
-    static CLUSTER: OnceLock<Cluster> = OnceLock::new();
-    Shared(CLUSTER.get_or_init(Cluster::start))
+    static CLUSTER: Mutex<Weak<Cluster>> = Mutex::new(Weak::new());
+    Shared::get_or_start(&CLUSTER)
 }
 
 /// Returns the ARN of a key in the development account.

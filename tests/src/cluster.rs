@@ -11,6 +11,7 @@ use std::io::Write as _;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 /// First Region of the default cluster.
@@ -373,15 +374,27 @@ impl Drop for Cluster {
     }
 }
 
-/// A cluster shared by the tests of a file. It runs until the test process ends.
+/// A cluster shared by the tests of a file. It ends with the last test that holds it, because even an idle cluster takes
+/// processor time from later tests.
 #[derive(Debug)]
-pub struct Shared(pub &'static Cluster);
+pub struct Shared(Arc<Cluster>);
+
+impl Shared {
+    /// Returns the cluster in `slot`, and starts one if no test holds it.
+    #[must_use]
+    pub fn get_or_start(slot: &Mutex<Weak<Cluster>>) -> Self {
+        let mut slot = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let cluster = slot.upgrade().unwrap_or_else(|| Arc::new(Cluster::start()));
+        *slot = Arc::downgrade(&cluster);
+        Self(cluster)
+    }
+}
 
 impl Deref for Shared {
     type Target = Cluster;
 
     fn deref(&self) -> &Cluster {
-        self.0
+        &self.0
     }
 }
 
