@@ -1,6 +1,6 @@
 """Runs the scripts of `clients` and `acceptance`: `python -m run_scripts MERIDIAN [--long | SCRIPT...]`.
 
-Without names it runs the scripts that are not in `LONG`, or with `--long` those that are.
+By default it runs all scripts except those in `LONG`. With `--long` it runs only those in `LONG`.
 
 Scripts often wait, so one more runs than there are cores. Those that share a development cluster run in turn. No script
 begins after one has failed. `MERIDIAN_RECORDINGS` is the directory for recording all answers.
@@ -21,7 +21,8 @@ from harness.regions import PRINCIPALS
 # Scripts that depend on timeouts of a second or two, or on many RSA keys within a request's timeout. They run last,
 # with the machine to themselves.
 TIMED = {"acceptance.agent", "acceptance.applications", "acceptance.key_spec_matrix", "acceptance.scenarios"}
-# The pages' walk-throughs and the operators' tools. They take most of the time, and record no answers.
+# Scripts that follow the manual's pages or test operators' commands. They are slow, and the step conformance needs no
+# answers from them.
 LONG = {
     "acceptance.agent_checks",
     "acceptance.applications",
