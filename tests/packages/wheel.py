@@ -12,7 +12,7 @@ from harness.checks import claim, equal, holds, run
 
 from .tools import COMMAND_SECONDS, ROOT, attempt, call
 
-PYTEST, MOTO = "pytest==9.2.0", "moto[s3,server]==5.2.7"
+PYTEST, MOTO = "pytest==9.2.0", "moto[s3,server]==5.2.8"
 work = tempfile.TemporaryDirectory()
 HOME = Path(work.name)
 # pip needs the settings for its index.
