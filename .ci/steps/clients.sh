@@ -9,7 +9,7 @@ step_clients() {
 }
 
 # Runs the long scripts of tests/acceptance: the README, the runbooks, scenarios, drills, the forecast and
-# `keys sync`. Takes 10 to 20 min.
+# `keys sync`. Takes 11 min.
 # Run it after a change of a command, or of a page whose commands are tested. Needs micromamba or grpcurl.
 step_acceptance() { run_scripts --long; }
 
