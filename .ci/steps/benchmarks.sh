@@ -31,7 +31,7 @@ step_links() {
   python -m benchmarks.broken_links "$TARGET/release/meridian"
 }
 
-# Operates a cluster with MERIDIAN_KEYS (100000) multi-Region keys. Takes about 50 min.
+# Operates a cluster with MERIDIAN_KEYS (100000) multi-Region keys. Takes 40 to 50 min.
 # Run it after a change of the store, snapshots, or work for every key.
 step_size() {
   python_environment
