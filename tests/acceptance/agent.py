@@ -92,6 +92,11 @@ def program(agent, **variables):
         return kms
 
 
+def make_renewal_due(client):
+    """Makes a client renew its session at the next call. botocore has no public way to do that."""
+    client._get_credentials()._expiry_time = datetime.datetime.now(datetime.UTC)
+
+
 def aws(agent, *arguments):
     settings = clean_environment(AWS_CONFIG_FILE=str(cluster.directory / "aws.config"), AWS_ENDPOINT_URL=agent.url)
     command = [sys.executable, "-m", "awscli", "kms", *arguments]
@@ -129,14 +134,15 @@ def unchanged_clients_work(agent):
         keyring = providers.create_aws_kms_keyring(CreateAwsKmsKeyringInput(kms_key_id=arn(US, key), kms_client=kms))
         message = EncryptionSDKClient().encrypt(source=PLAIN, keyring=keyring)[0]
         equal(EncryptionSDKClient().decrypt(source=message, keyring=keyring)[0], PLAIN)
-    # botocore renews a session that lasts 15 minutes or less before each call. That of a web identity has an hour.
+    # A renewal takes the session from botocore's cache if it has over 15 minutes left, as that of a web identity has.
     role = {"AWS_CONFIG_FILE": str(work / "roles.config")}
     for profile, issued in (("role", 2), ("pod", 1)):
         with about(f"sessions of the profile {profile}"):
             known, client = agent.metric("sessions"), program(agent, AWS_PROFILE=profile, **role)
             with mock.patch.dict(os.environ, client.environment, clear=True):
-                for _ in range(2):
-                    equal(client.decrypt(CiphertextBlob=old_blob)["Plaintext"], PLAIN)
+                equal(client.decrypt(CiphertextBlob=old_blob)["Plaintext"], PLAIN)
+                make_renewal_due(client)
+                equal(client.decrypt(CiphertextBlob=old_blob)["Plaintext"], PLAIN)
             holds(agent.metric("sessions") >= known + issued, f"{issued} sessions were issued")
     with about("the audit log"):
         new = [it for it in records(EU)[before:] if it["userIdentity"].get("arn") or "Assume" in it["eventName"]]
