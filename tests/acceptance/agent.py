@@ -134,7 +134,7 @@ def unchanged_clients_work(agent):
         keyring = providers.create_aws_kms_keyring(CreateAwsKmsKeyringInput(kms_key_id=arn(US, key), kms_client=kms))
         message = EncryptionSDKClient().encrypt(source=PLAIN, keyring=keyring)[0]
         equal(EncryptionSDKClient().decrypt(source=message, keyring=keyring)[0], PLAIN)
-    # A renewal takes the session from botocore's cache if it has over 15 minutes left, as that of a web identity has.
+    # botocore reuses a cached session that has over 15 minutes left. The pod's lasts an hour, so it is issued once.
     role = {"AWS_CONFIG_FILE": str(work / "roles.config")}
     for profile, issued in (("role", 2), ("pod", 1)):
         with about(f"sessions of the profile {profile}"):
